@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Renders the screenshots of the playground and of a report. Needs chromium."""
+"""Renders the screenshots of the playground and of two reports. Needs chromium."""
 
 import base64
 import json
@@ -32,8 +32,11 @@ def call(browser, method, session=None, **params):
             return answer["result"]
 
 
-def save_screenshot(browser, session, path):
-    picture = call(browser, "Page.captureScreenshot", session, format="webp", quality=80)["data"]
+def save_screenshot(browser, session, path, height=SIZE["height"]):
+    # Let the nodes move to their places.
+    time.sleep(1)
+    clip = {"x": 0, "y": 0, "width": SIZE["width"], "height": height, "scale": 1}
+    picture = call(browser, "Page.captureScreenshot", session, format="webp", quality=80, clip=clip, captureBeyondViewport=True)["data"]
     (ROOT / path).write_bytes(base64.b64decode(picture))
 
 
@@ -53,12 +56,15 @@ with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as home:
             time.sleep(0.1)
         save_screenshot(browser, session, "simulations/playground.webp")
 
-        report = f"{home}/report.html"
-        subprocess.run([CHISME_SIM, "run", "pagerduty-2013", "--report", report], check=True)
-        call(browser, "Page.navigate", session, url=f"file://{report}")
-        while not page("document.querySelector('.saved .run') !== null"):
-            time.sleep(0.1)
-        save_screenshot(browser, session, "crates/chisme-book/src/how-to/report.webp")
+        split = pathlib.Path(home, "split.toml")
+        split.write_text(re.search(r"```toml\n(.*?)```", (ROOT / "README.md").read_text(), re.S)[1])
+        for scenario, picture, height in [(split, "split-report", 1060), ("pagerduty-2013", "report", SIZE["height"])]:
+            report = f"{home}/{picture}.html"
+            subprocess.run([CHISME_SIM, "run", scenario, "--report", report], check=True)
+            call(browser, "Page.navigate", session, url=f"file://{report}")
+            while not page(f"location.pathname === '{report}' && document.querySelector('.saved .run') !== null"):
+                time.sleep(0.1)
+            save_screenshot(browser, session, f"crates/chisme-book/src/how-to/{picture}.webp", height)
     finally:
         browser.kill()
         server.kill()

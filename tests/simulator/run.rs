@@ -129,15 +129,35 @@ mod linux {
 fn table_has_only_the_columns_that_apply() {
     let calm = ScenarioDir::with("seeds = '1'\nnodes = { count = 3 }");
     let plain = calm.sim(&["run", "split"]).expect_success();
-    for column in ["NO LEADER", "BAD ANSWERS", "DETECTED", "REVIVALS", "IN FAULTS"] {
+    for column in ["NO LEADER", "BAD ANSWERS", "DETECTED"] {
         assert!(!plain.contains(column), "{plain}");
     }
     for (setting, column) in
         [("config.max_candidates=3", "NO LEADER"), ("config.service=true", "BAD ANSWERS")]
     {
         let table = calm.sim(&["run", "split", "--set", setting]).expect_success();
-        assert!(table.contains(&format!("FAILED  {column}")), "{table}");
+        assert!(table.contains(&format!("SCENARIO  {column}")), "{table}");
     }
+}
+
+#[test]
+fn results_fit_80_columns_and_json_has_the_other_figures() {
+    let dir = ScenarioDir::with("");
+    let name = "a-scenario-with-a-name-that-is-too-long-for-its-column";
+    let text = "seeds = '1'\nnodes = { count = 9 }\nconfig = { service = true, max_candidates = 9 }
+         fault = [{ for = '20s', partition = ['n0+n1+n2+n3', 'n4+n5+n6+n7+n8'] }]
+         [[target]]\nexpect = { converged_within = '60s' }";
+    let grid = "\n[grid]\n'config.down_after' = ['2s', '4s']\n'network.latency' = ['2ms']
+         'config.max_freeze' = ['12s']\n'config.lease' = ['3s']";
+    for text in [text.to_owned(), format!("{text}{grid}")] {
+        std::fs::write(dir.file(&format!("{name}.toml")), text).expect("write the file");
+        let output = dir.sim(&["run", name]).expect_success();
+        assert!(output.contains(name) && output.contains("BAD ANSWERS"), "{output}");
+        assert!(output.lines().all(|line| line.chars().count() <= 80), "{output}");
+    }
+    let json = dir.sim(&["run", name, "--json"]).expect_success();
+    let json: Value = serde_json::from_str(&json).expect("the output is JSON");
+    assert_eq!(json["points"][0]["summary"]["revivals"], 40);
 }
 
 #[test]

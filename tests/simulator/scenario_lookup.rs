@@ -71,7 +71,7 @@ impl Workspace {
     #[track_caller]
     fn ran(&self, arguments: &str) -> Vec<String> {
         let table = self.sim(&format!("run {arguments} --seeds 1")).expect_success();
-        let rows = table.lines().skip(1).take_while(|line| !line.starts_with("FALSE DOWNS"));
+        let rows = table.lines().skip(1).take_while(|line| !line.is_empty());
         rows.filter_map(|row| row.split(' ').next()).map(str::to_owned).collect()
     }
 }

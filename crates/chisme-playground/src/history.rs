@@ -60,6 +60,8 @@ pub(crate) struct Fault {
     pub(crate) kind: &'static str,
     pub(crate) label: String,
     nodes: Vec<usize>,
+    /// The sets of nodes that a partition separates.
+    sides: Vec<Vec<usize>>,
 }
 
 /// What the shown nodes should report about each other from time `at` on.
@@ -142,6 +144,11 @@ impl ShownNodes {
         self.0.iter().map(|node| zones[node % zones.len()].clone()).collect()
     }
 
+    /// Returns the indices of those `nodes` that are shown.
+    fn indices_of(&self, nodes: &[usize]) -> Vec<usize> {
+        nodes.iter().filter_map(|node| self.0.binary_search(node).ok()).collect()
+    }
+
     fn index_of(&self, node: u32) -> Option<usize> {
         self.0.binary_search(&(node as usize)).ok()
     }
@@ -211,18 +218,13 @@ impl History {
 pub(crate) fn faults_of(run: &Live, shown: &ShownNodes) -> Vec<Fault> {
     let mut faults = Vec::new();
     for span in run.faults() {
-        let mut nodes = Vec::new();
-        for node in span.nodes {
-            if let Ok(index) = shown.0.binary_search(node) {
-                nodes.push(index);
-            }
-        }
         faults.push(Fault {
             from: micros(span.from),
             to: span.to.map(micros),
             kind: span.fault.key(),
             label: in_words(&span.fault.to_string()),
-            nodes,
+            nodes: shown.indices_of(span.nodes),
+            sides: span.sides.iter().map(|side| shown.indices_of(side)).collect(),
         });
     }
     faults

@@ -106,7 +106,7 @@ fn cut_both_ways_leaves_other_links_open() {
 #[test]
 fn ambiguous_or_ineffective_cuts_are_rejected() {
     for (cut, problem) in [
-        ("islands = ['node[0]+node[1]', 'node[1]+node[2]']", "node 1 is on two islands"),
+        ("islands = ['node[0]+node[1]', 'node[1]+node[2]']", "n1 is on two sides"),
         ("islands = ['random(1)', 'node[2]']", "may overlap"),
         ("bridge = 'node[0..2]'", "has no effect"),
         ("between = ['node[0]', 'node[1]', 'node[2]']", "takes two groups"),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chisme_sim::scenario::Scenario;
+use chisme_sim::scenario::{FAULT_EXAMPLES, Scenario};
 
 const REFERENCE: &str = include_str!("../../../crates/chisme-book/src/reference/scenario-files.md");
 
@@ -14,6 +14,11 @@ pub(crate) fn quoted(text: &str) -> impl Iterator<Item = &str> {
 /// Returns the keys that the scenario table at `path` accepts, by parsing the error message for an
 /// unknown key.
 pub(crate) fn accepted(path: &str) -> BTreeSet<String> {
+    // The error for a fault shows an example instead of the keys.
+    if path == "fault" {
+        let kinds = FAULT_EXAMPLES.iter().map(|(key, _)| *key);
+        return kinds.chain(["at", "for", "again"]).map(str::to_owned).collect();
+    }
     let list = path
         .split('.')
         .next()

@@ -22,6 +22,63 @@ fn parse_errors_name_key_and_line() {
 }
 
 #[test]
+fn printed_node_names_are_accepted_wherever_nodes_are_selected() {
+    let with_names = "nodes = { count = 4, seeds = ['n0', 'n1'] }
+        override = [{ nodes = 'n2', config = { down_after = '2s' } }]
+        subnet = [{ name = 'lan', nodes = ['n0', 'n1', 'n2', 'n3'] }]
+        fault = [{ for = '9s', kill = 'n2' }, { for = '9s', partition = { off = ['n0', 'n3'] } }]";
+    let with_numbers = "nodes = { count = 4, seeds = 'first(2)' }
+        override = [{ nodes = 'node[2]', config = { down_after = '2s' } }]
+        subnet = [{ name = 'lan', nodes = 'all' }]
+        fault = [{ for = '9s', kill = 'node[2]' }, { for = '9s', partition = { off = 'node[0]+node[3]' } }]";
+    let hash = |text| run(&scenario(text), &BTreeMap::new(), 1).hash;
+    assert_eq!(hash(with_names), hash(with_numbers));
+}
+
+#[test]
+fn nodes_that_a_partition_does_not_list_form_one_more_side() {
+    let downs = |sides: &str| {
+        let text = SPLIT.replace("{ off = \"half\" }", sides);
+        let outcome = run(&scenario(&text), &BTreeMap::new(), 1);
+        assert_eq!(outcome.verdict, Verdict::Passed, "{sides}");
+        outcome.figures.downs
+    };
+    // Each of the eight nodes reports the nodes of the other sides down.
+    assert_eq!(downs("[['n0', 'n1'], 'rest']"), 2 * 6 + 6 * 2);
+    assert_eq!(downs("[['n0', 'n1']]"), 2 * 6 + 6 * 2);
+    assert_eq!(downs("[['n0', 'n1'], ['n2']]"), 2 * 6 + 7 + 5 * 3);
+}
+
+#[test]
+fn wrong_fault_is_answered_with_an_example_that_works() {
+    let with = |fault: &str| SPLIT.replace("partition = { off = \"half\" }", fault);
+    for (wrong, example) in [
+        ("loss = 0.2", r#"link = { from = "all", to = "all", is = { loss = 0.2 } }"#),
+        ("delay = 5", r#"link = { from = "all", to = "all", is = { latency = "200ms" } }"#),
+        ("link = { loss = 0.2 }", r#"link = { from = "all", to = "all", is = { loss = 0.3 } }"#),
+        ("poweroff = 'n2'", r#"power_off = "n1""#),
+        ("crash = 'n2'", r#"kill = "n1""#),
+        ("kill = 2", r#"kill = "n1""#),
+        ("terminate = 'n2'", r#"terminate = { nodes = "n1" }"#),
+        ("terminate = ['n2']", r#"terminate = { nodes = "n1" }"#),
+        ("loss = 30", r#"link = { from = "all", to = "all", is = { loss = 0.3 } }"#),
+        ("partition = ['n0', 'n1']", r#"partition = [["n0", "n1"], ["n2"]]"#),
+        ("partition = [[]]", r#"partition = [["n0", "n1"], ["n2"]]"#),
+        ("type = 'outage'", r#"kill = "n1""#),
+    ] {
+        let error = Scenario::parse("test", &with(wrong)).expect_err(wrong).to_string();
+        assert!(error.contains(example) && !error.contains("swizzle"), "{error}");
+        assert!(!error.contains("struct"), "{error}");
+        scenario(&with(example));
+    }
+    refused(&format!("loss = 0.2{SPLIT}"), ["line 1, loss", "network = { loss = 0.2 }"]);
+    refused(&SPLIT.replace("[[fault]]", "[[faults]]"), ["line 9, faults", "[[fault]]"]);
+    refused(&SPLIT.replace("[[fault]]", "[fault]"), ["line 9", "double brackets"]);
+    refused(&format!("{SPLIT}converged_within = '5s'"), ["line 13", "[expect]"]);
+    refused("nodes = 5", ["line 1", "nodes = { count = 5 }"]);
+}
+
+#[test]
 fn invalid_grids_are_rejected() {
     let ten = "['1s', '2s', '3s', '4s', '5s', '6s', '7s', '8s', '9s', '10s']";
     let large: String = ["at", "for", "x", "y", "z"]
@@ -98,7 +155,7 @@ fn settings_without_effect_are_rejected() {
     let other = |with: &str| format!("{SPLIT}\n[[override]]\n{with}\n");
     refused(&other("nodes = 'node[1]'\nconfig = {}"), ["line 16, override.0.config", "is empty"]);
     let ninth = "nodes = 'node[8]'\nconfig.down_after = '8s'";
-    refused(&other(ninth), ["line 15, override.0.nodes", "nodes 0 to 7"]);
+    refused(&other(ninth), ["line 15, override.0.nodes", "n0 to n7"]);
     let endless = "nodes = 'node[1]'\nconfig = { record_bytes = 65001 }";
     refused(&other(endless), ["line 16, override.0.config.record_bytes", "65000"]);
     let target = |with: &str| format!("{SPLIT}\n[[target]]\n{with}\n");
@@ -160,14 +217,14 @@ fn scenarios_changed_in_code_are_validated() {
 #[test]
 fn unknown_group_members_are_rejected() {
     for (fault, names) in [
-        ("freeze = 'node[1]+node[77]'", ["line 12, fault.0.freeze", "node 77"]),
+        ("freeze = 'node[1]+node[77]'", ["line 12, fault.0.freeze", "n77"]),
         ("freeze = 'node[1]+zone:nope'", ["line 12, fault.0.freeze", "\"nope\""]),
         ("power_off = 'random(10)'", ["line 12, fault.0.power_off", "10 of 8"]),
         (
             "partition_oneway = { from = 'all', to = 'rest' }",
             ["line 12, fault.0.partition", "\"rest\" names none"],
         ),
-        ("stall = 'node[8..]'", ["line 12, fault.0.stall", "begins with node 8"]),
+        ("stall = 'node[8..]'", ["line 12, fault.0.stall", "begins with n8"]),
         ("stall = 'node[3..3]'", ["line 12, fault.0.stall", "not included"]),
     ] {
         refused(&SPLIT.replace("partition = { off = \"half\" }", fault), names);
@@ -176,7 +233,7 @@ fn unknown_group_members_are_rejected() {
     assert!(Scenario::parse("test", &all).is_ok(), "the nodes start again");
     refused(&all.replace("for = \"20s\"", ""), ["fault: ", "no node is left"]);
     let grid = format!("{}\n[grid]\n'nodes.count' = [12, 8]", SPLIT.replace("half", "node[9]"));
-    refused(&grid, ["fault.0.partition", "nodes 0 to 7"]);
+    refused(&grid, ["fault.0.partition", "n0 to n7"]);
     let grid = grid.replace("[12, 8]", "[12, 10]");
     assert!(Scenario::parse("test", &grid).is_ok(), "the node exists at each grid point");
 }

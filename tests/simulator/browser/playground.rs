@@ -86,6 +86,22 @@ fn playground_opens_with_four_things_to_try() {
 
 #[test]
 #[ignore = "needs Chromium"]
+fn sides_of_a_partition_are_drawn_apart() {
+    let faults = json!([{ "at": 5_000_000, "kind": "partition", "nodes": [1, 4, 7, 10] }]);
+    let mut all = Playground::open_at_25_seconds(&faults);
+    all.page.expect("All nodes have detected the partition");
+    // These nodes were spread over the ring. Now they are on the right, with a gap to the others.
+    let across = "[...document.querySelectorAll('.node')].map(node => parseFloat(node.style.left))";
+    let across: Vec<f64> = serde_json::from_value(all.page.eval(across)).expect("percentages");
+    for (node, left) in across.into_iter().enumerate() {
+        assert!(if node % 3 == 1 { left > 80.0 } else { left < 45.0 }, "n{node} is at {left} %");
+    }
+    all.page.expect("views that are out of date");
+    all.finish();
+}
+
+#[test]
+#[ignore = "needs Chromium"]
 fn playground_explains_wrong_views() {
     let faults = json!([
         { "at": 5_000_000, "kind": "partition", "nodes": [1, 2] },

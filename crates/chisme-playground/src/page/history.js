@@ -326,12 +326,20 @@ export class History {
    */
   faultSuffixes({ at, observer, subject }) {
     // Search backwards because the latest fault is the most likely cause.
-    for (const { from, to, kind, nodes } of [...this.faults].reverse()) {
+    for (const { from, to, kind, nodes, sides } of [...this.faults].reverse()) {
       if (!FAULT_LABELS[kind] || from > at || (to ?? at) + GRACE < at) continue;
-      const [isBySubject, isByObserver] = [nodes.includes(subject), nodes.includes(observer)];
-      // Skip a fault that affects neither node, or a partition with both nodes on the same side.
-      if (isBySubject === isByObserver && (PARTITIONS.includes(kind) || !isBySubject)) continue;
-      return isBySubject ? ["", ` (${FAULT_LABELS[kind]})`] : [` (${FAULT_LABELS[kind]})`, ""];
+      const ofObserver = [` (${FAULT_LABELS[kind]})`, ""];
+      const ofSubject = ["", ` (${FAULT_LABELS[kind]})`];
+      if (sides.length) {
+        // The label goes to the smaller side of a partition.
+        const own = sides.find((side) => side.includes(observer));
+        const other = sides.find((side) => side.includes(subject));
+        if (own && other && own !== other) return own.length < other.length ? ofObserver : ofSubject;
+      } else if (nodes.includes(subject)) {
+        return ofSubject;
+      } else if (nodes.includes(observer)) {
+        return ofObserver;
+      }
     }
     return ["", ""];
   }

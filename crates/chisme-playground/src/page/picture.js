@@ -5,13 +5,13 @@ import { ALIVE, DOWN, LEFT, PROCESSES, SECOND, STATES, SUSPECT, name } from "./h
 /** The minimum wall-clock time for which a datagram stays visible. */
 const SHOWN = 0.3 * SECOND;
 const MAX_DOTS = 700;
-/**
- * The most nodes that fit on one ring. Larger clusters alternate between two rings, and do not move
- * partitioned nodes outwards.
- */
+/** The most nodes that fit on one ring. Larger clusters alternate between two rings. */
 const ONE_RING = 24;
 /** The space between two zones on the ring, in nodes. */
 const ZONE_GAP = 0.7;
+/** The space between two sides of a partition, and between all of them, as parts of the ring. */
+const SIDE_GAP = 0.14;
+const MAX_SIDE_GAPS = 0.36;
 
 const css = (variable) => getComputedStyle(document.documentElement).getPropertyValue(variable).trim();
 
@@ -29,7 +29,7 @@ function paint(canvas) {
   return { brush, width, height };
 }
 
-/** The order in which the ring and the matrix show the nodes: zone by zone. */
+/** The order in which the matrix and each side of the ring show the nodes: zone by zone. */
 export class Layout {
   /** `zoneOf` has each node's zone, and is empty if there are no zones. */
   constructor(count, zoneOf) {
@@ -37,25 +37,6 @@ export class Layout {
     this.zoneOf = zoneOf;
     this.zones = [...new Set(zoneOf)].map((zone) => ({ zone, nodes: all.filter((node) => zoneOf[node] === zone) }));
     this.order = this.zones.length ? this.zones.flatMap(({ nodes }) => nodes) : all;
-    /** The length of the ring, in nodes. */
-    this.slots = count + this.zones.length * ZONE_GAP;
-  }
-
-  angleOf(node) {
-    const gaps = Math.max(this.zones.findIndex(({ zone }) => zone === this.zoneOf[node]), 0);
-    return ((this.order.indexOf(node) + gaps * ZONE_GAP) / this.slots) * 2 * Math.PI - Math.PI / 2;
-  }
-
-  /**
-   * Returns each node's position on the stage, in percent. On a single ring, the partitioned nodes
-   * in `apart` are moved outwards.
-   */
-  places(apart) {
-    return Array.from(this.order, (_, node) => {
-      const angle = this.angleOf(node);
-      const radius = this.order.length > ONE_RING ? 46 - (this.order.indexOf(node) % 2) * 7.8 : apart.has(node) ? 44 : 37;
-      return [50 + radius * Math.cos(angle), 50 + radius * Math.sin(angle)];
-    });
   }
 
   describe(node) {
@@ -63,13 +44,124 @@ export class Layout {
   }
 }
 
+/** Splits `nodes` into runs of neighbours that have the same key. */
+function runsOf(nodes, keyOf) {
+  const runs = [];
+  for (const node of nodes) {
+    if (runs.length && keyOf(runs.at(-1)[0]) === keyOf(node)) runs.at(-1).push(node);
+    else runs.push([node]);
+  }
+  return runs;
+}
+
+/**
+ * Groups the nodes into arcs. The nodes of an arc are on the same side of each of the `partitions`.
+ * `sides` has the index of that side for each partition, or -1 if the arc reaches all its sides.
+ */
+function arcsOf(layout, partitions) {
+  const arcs = new Map();
+  for (const node of layout.order) {
+    const sides = partitions.map((fault) => fault.sides.findIndex((side) => side.includes(node)));
+    if (!arcs.has(sides.join())) arcs.set(sides.join(), { sides, nodes: [] });
+    arcs.get(sides.join()).nodes.push(node);
+  }
+  return [...arcs.values()].map(({ sides, nodes }) => ({ sides, nodes, zones: runsOf(nodes, (node) => layout.zoneOf[node]) }));
+}
+
+/** Returns the index of a partition that separates two arcs, or -1. */
+function separatorOf(one, other) {
+  return one.sides.findIndex((side, index) => side >= 0 && other.sides[index] >= 0 && side !== other.sides[index]);
+}
+
+/**
+ * Where the nodes stand on the stage. They form a ring, which the active `partitions` break into
+ * one arc for each side.
+ */
+export class Ring {
+  /** Each node's position on the stage, in percent. */
+  places = [];
+  /** The runs of nodes in one zone, and the sides, each with its first and last angle. */
+  zones = [];
+  sides = [];
+  /** The angles of the gaps between sides that cannot reach each other. */
+  cuts = [];
+  /** The text in the middle of a split ring. */
+  label = "";
+
+  constructor(layout, partitions) {
+    const arcs = arcsOf(layout, partitions);
+    if (!arcs.length) return;
+    this.layout = layout;
+    this.count = layout.order.length;
+    this.isSplit = arcs.length > 1;
+    // A large cluster needs the space for its nodes.
+    const gapShare = Math.min(SIDE_GAP, MAX_SIDE_GAPS / arcs.length) * Math.min(ONE_RING / this.count, 1);
+    const gap = this.isSplit ? 2 * Math.PI * gapShare : 0;
+    this.zoneGap = layout.zones.length ? ZONE_GAP : 0;
+    /** The angle that one node takes. */
+    this.step = (2 * Math.PI - gap * arcs.length) / arcs.reduce((sum, arc) => sum + this.lengthOf(arc), 0);
+    /** The node size, as a percentage of the stage. The smallest is still tappable on a phone. */
+    this.size = this.count > ONE_RING ? 7.4 : Math.min((100 * this.step) / Math.PI, 12);
+
+    if (!this.isSplit) {
+      // The first node is at the top.
+      this.placeArc(arcs[0], -Math.PI / 2 - ((1 + this.zoneGap) * this.step) / 2);
+      return;
+    }
+    // The first side is centred on the left.
+    let from = Math.PI - (this.lengthOf(arcs[0]) * this.step) / 2;
+    for (const [index, arc] of arcs.entries()) {
+      const to = this.placeArc(arc, from);
+      if (arc.sides.some((side) => side >= 0)) this.sides.push({ from, to });
+      if (separatorOf(arc, arcs[(index + 1) % arcs.length]) >= 0) this.cuts.push(to + gap / 2);
+      from = to + gap;
+    }
+    if (this.cuts.length) this.label = labelOf(arcs, partitions);
+  }
+
+  /** Returns the length of an arc, in nodes. */
+  lengthOf(arc) {
+    return arc.nodes.length + arc.zones.length * this.zoneGap;
+  }
+
+  /** Places the nodes of `arc` clockwise from the angle `from`, and returns where it ends. */
+  placeArc(arc, from) {
+    const margin = (this.zoneGap * this.step) / 2;
+    let angle = from;
+    for (const nodes of arc.zones) {
+      angle += margin;
+      if (margin) this.zones.push({ zone: this.layout.zoneOf[nodes[0]], from: angle, to: angle + nodes.length * this.step });
+      for (const node of nodes) {
+        const radius = this.radiusOf(arc.nodes.indexOf(node));
+        const middle = angle + this.step / 2;
+        this.places[node] = [50 + radius * Math.cos(middle), 50 + radius * Math.sin(middle)];
+        angle += this.step;
+      }
+      angle += margin;
+    }
+    return angle;
+  }
+
+  /** Returns the distance from the centre for the node at `index` in its arc, in percent. */
+  radiusOf(index) {
+    if (this.count > ONE_RING) return index % 2 ? 38.2 : 46;
+    return this.isSplit ? 41 : 37;
+  }
+}
+
+/** Names what splits the ring. The first of the `arcs` is on the left. */
+function labelOf(arcs, partitions) {
+  if (partitions.length > 1 || partitions[0].kind !== "partition_oneway") return "partition";
+  if (arcs.length > 2) return "one-way partition";
+  return arcs[0].sides[0] === 0 ? "blocked →" : "← blocked";
+}
+
 /**
  * Draws each node with a ring that shows how its peers see it. `marks` maps CSS classes, such as
  * "slow", to the set of nodes that have them.
  */
-export function drawNodes(box, views, layout, places, marks) {
-  // The node size, as a percentage of the stage. The smallest size is still tappable on a phone.
-  box.style.setProperty("--size", views.count > ONE_RING ? 7.4 : Math.min(200 / layout.slots, 12));
+export function drawNodes(box, views, layout, { places, size }, marks) {
+  box.style.setProperty("--size", size);
   [...box.children].forEach((button, node) => {
     const beliefs = views.beliefs(node);
     const all = beliefs.reduce((sum, count) => sum + count, 0) || 1;
@@ -93,28 +185,61 @@ export function drawNodes(box, views, layout, places, marks) {
 }
 
 /** Draws an arc with a label inside each zone's part of the ring. */
-function drawZones(brush, width, layout) {
+function drawZones(brush, width, { zones }) {
   const centre = width / 2;
-  const margin = Math.PI / layout.slots;
   brush.save();
   Object.assign(brush, { strokeStyle: css("--edge"), fillStyle: css("--dim"), lineWidth: 4, lineCap: "round" });
   Object.assign(brush, { font: "600 13px system-ui, sans-serif", textAlign: "center", textBaseline: "middle" });
-  for (const { zone, nodes } of layout.zones) {
-    const [from, to] = [layout.angleOf(nodes[0]), layout.angleOf(nodes.at(-1))];
+  for (const { zone, from, to } of zones) {
     brush.beginPath();
-    brush.arc(centre, centre, 0.28 * width, from - margin, to + margin);
+    brush.arc(centre, centre, 0.28 * width, from, to);
     brush.stroke();
     const middle = (from + to) / 2;
-    const label = zone.length > 2 || layout.zones.length > 6 ? zone : `zone ${zone}`;
+    const label = zone.length > 2 || zones.length > 6 ? zone : `zone ${zone}`;
     brush.fillText(label, centre + 0.18 * width * Math.cos(middle), centre + 0.22 * width * Math.sin(middle), 0.2 * width);
   }
   brush.restore();
 }
 
-/** Draws the zones, and the datagrams that are in flight. */
-export function drawStage(canvas, history, layout, places, now, speed) {
+/** Draws a shaded area behind each side of a partition, and a dashed line between the sides. */
+function drawSides(brush, width, { sides, cuts }) {
+  const centre = width / 2;
+  const towards = (angle, distance) => [centre + distance * Math.cos(angle), centre + distance * Math.sin(angle)];
+  brush.save();
+  Object.assign(brush, { fillStyle: css("--apart"), globalAlpha: 0.35 });
+  for (const { from, to } of sides) {
+    brush.beginPath();
+    brush.arc(centre, centre, 0.5 * width, from, to);
+    brush.arc(centre, centre, 0.31 * width, to, from, true);
+    brush.fill();
+  }
+  Object.assign(brush, { strokeStyle: css("--down"), lineWidth: 3, globalAlpha: 1 });
+  brush.setLineDash([9, 6]);
+  for (const angle of cuts) {
+    brush.beginPath();
+    brush.moveTo(...towards(angle, 0.06 * width));
+    brush.lineTo(...towards(angle, 0.5 * width));
+    brush.stroke();
+  }
+  brush.restore();
+}
+
+/** Draws the label of a partition in the centre, with an outline that hides the datagrams. */
+function drawLabel(brush, width, { label }) {
+  brush.save();
+  Object.assign(brush, { font: "600 13px system-ui, sans-serif", textAlign: "center", textBaseline: "middle" });
+  Object.assign(brush, { fillStyle: css("--down"), strokeStyle: css("--card"), lineWidth: 10, lineJoin: "round" });
+  brush.strokeText(label, width / 2, width / 2);
+  brush.fillText(label, width / 2, width / 2);
+  brush.restore();
+}
+
+/** Draws the zones, the sides of a partition, and the datagrams that are in flight. */
+export function drawStage(canvas, history, ring, now, speed) {
   const { brush, width } = paint(canvas);
-  drawZones(brush, width, layout);
+  const { places } = ring;
+  drawZones(brush, width, ring);
+  drawSides(brush, width, ring);
   const point = (node) => places[node].map((part) => (part / 100) * width);
   const [ink, lost, dim] = [css("--accent"), css("--lost"), css("--dim")];
   brush.font = "11px system-ui, sans-serif";
@@ -153,6 +278,7 @@ export function drawStage(canvas, history, layout, places, now, speed) {
     }
   }
   brush.globalAlpha = 1;
+  drawLabel(brush, width, ring);
 }
 
 /** A symbol for each member state, so that the matrix is readable without colour. */

@@ -8,7 +8,7 @@
 
 import { request } from "./engine.js";
 import { History, PARTITIONS, SECOND, capitalised, inSeconds, name, setNames } from "./history.js";
-import { Layout, cellAt, describeCell, drawImpacts, drawMap, drawNodes, drawStage, drawTrack } from "./picture.js";
+import { Layout, Ring, cellAt, describeCell, drawImpacts, drawMap, drawNodes, drawStage, drawTrack } from "./picture.js";
 
 /** The longest time slice to request at once. */
 const LONGEST_PART = 60 * SECOND;
@@ -150,13 +150,9 @@ async function ask(until) {
 /** Adjusts a fault for display. A kill or power-off ends once all its nodes have restarted. */
 function asShown(fault, _, all) {
   const { kind, from, to, nodes } = fault;
-  if (kind === "kill" || kind === "power_off") {
-    const starts = nodes.map((node) => all.find((one) => one.kind === "restart" && one.from >= from && one.nodes.includes(node))?.from);
-    return starts.includes(undefined) ? fault : { ...fault, to: Math.min(to ?? Infinity, Math.max(...starts)) };
-  }
-  // Show the smaller side of a partition as the side that is cut off.
-  const others = Array.from({ length: experiment.nodes }, (_, node) => node).filter((node) => !nodes.includes(node));
-  return PARTITIONS.includes(kind) && nodes.length > others.length ? { ...fault, nodes: others } : fault;
+  if (kind !== "kill" && kind !== "power_off") return fault;
+  const starts = nodes.map((node) => all.find((one) => one.kind === "restart" && one.from >= from && one.nodes.includes(node))?.from);
+  return starts.includes(undefined) ? fault : { ...fault, to: Math.min(to ?? Infinity, Math.max(...starts)) };
 }
 
 // ---- The experiment
@@ -397,11 +393,12 @@ function showActions() {
   }
 }
 
-/** Returns the nodes currently affected by a fault of one of these kinds. */
-function affectedBy(...kinds) {
-  const active = planned.filter((fault) => kinds.includes(fault.kind) && fault.from <= now && (fault.to ?? Infinity) > now);
-  return new Set(active.flatMap(({ nodes }) => nodes));
+/** Returns the faults of these kinds that are in progress. */
+function activeFaults(...kinds) {
+  return planned.filter((fault) => kinds.includes(fault.kind) && fault.from <= now && (fault.to ?? Infinity) > now);
 }
+
+const affectedBy = (faults) => new Set(faults.flatMap(({ nodes }) => nodes));
 
 function drawRuns() {
   while (byId("runs").children.length > histories.length) byId("runs").lastChild.remove();
@@ -573,15 +570,17 @@ function frame(real) {
 
 function draw() {
   const shown = histories[chosen];
-  const apart = affectedBy(...PARTITIONS);
-  const places = layout.places(apart);
+  const partitions = activeFaults(...PARTITIONS);
+  const ring = new Ring(layout, partitions);
+  // A ring of majorities has no sides to draw, so its nodes are only tinted.
+  const apart = affectedBy(partitions.filter(({ sides }) => !sides.length));
   const leader = new Set([shown.impactAt("job", now)?.leader]);
-  const marks = { apart, leader, slow: affectedBy("slow", "stall"), informed: shown.informedAt(now) };
+  const marks = { apart, leader, slow: affectedBy(activeFaults("slow", "stall")), informed: shown.informedAt(now) };
   const { job, answers } = shown.countsAt(Infinity);
   document.body.classList.toggle("has-job", Boolean(job));
   document.body.classList.toggle("has-service", Boolean(answers));
-  drawNodes(byId("nodes"), shown.viewsAt(now), layout, places, marks);
-  drawStage(document.querySelector("#stage canvas"), shown, layout, places, now, speed);
+  drawNodes(byId("nodes"), shown.viewsAt(now), layout, ring, marks);
+  drawStage(document.querySelector("#stage canvas"), shown, ring, now, speed);
   drawRuns();
   drawStory();
   showActions();

@@ -16,7 +16,7 @@ use crate::args::RunArgs;
 use crate::interrupt::{EXIT_INTERRUPTED, stop_on_interrupt};
 use crate::output::progress::Bar;
 use crate::output::results::Batch;
-use crate::output::{report, results};
+use crate::output::{report, results, tables};
 use crate::scenarios::load;
 use crate::scenarios::load::Loaded;
 use crate::scenarios::replay_command::ReplayCommand;
@@ -98,7 +98,7 @@ fn print_results(
     // With `--json`, print nothing yet. The output must be a single JSON document, which also has
     // to include the `--shrink` result.
     if !args.json {
-        out_if_read(&results::table(&outcomes, stdout_has_colours()))?;
+        out_if_read(&tables::render(&outcomes, stdout_has_colours()))?;
         out_if_read(&notes)?;
     }
     let failures = results::failures(batches);
@@ -124,7 +124,7 @@ fn print_results(
         out_if_read(&format!("# seed {}\n{}\n", shrunk.outcome.seed, shrunk.toml.trim_end()))?;
     }
     if let Some(path) = &args.report.path {
-        let results = results::table(&outcomes, false) + &notes + &failures;
+        let results = tables::render(&outcomes, false) + &notes + &failures;
         write_report(path, batches, &results::overview(&outcomes, judged), &results, stop)?;
     }
     Ok(())

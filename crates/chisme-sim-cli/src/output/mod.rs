@@ -1,5 +1,7 @@
-//! Command output: `results` and `progress` on the terminal, and a `report` as a file.
+//! Command output: `tables`, `results` and `progress` on the terminal, and a `report` as a file.
 
 pub(crate) mod progress;
 pub(crate) mod report;
 pub(crate) mod results;
+pub(crate) mod tables;
+mod width;

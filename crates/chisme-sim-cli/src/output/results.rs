@@ -1,5 +1,5 @@
-//! Formats results for the terminal: the summary table, failures with their replay commands, and
-//! run histories.
+//! Formats results for the terminal: what the nodes reported, targets, failures with their replay
+//! commands, and run histories.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -7,19 +7,18 @@ use std::time::Duration;
 use chisme_sim::outcome::{
     Change, Expectation, FaultDowns, Outcome, ProcessChange, ProcessState, Seen, Verdict,
 };
-use chisme_sim::report::{PointResults, by_point};
 use chisme_sim::scenario::Scenario;
-use chisme_sim::sentences::{describe_answers, describe_job, percent};
-use chisme_sim::{Judged, Live, Point, Results, Spread, Summary};
-use chisme_terminal::{Cell, Colour, Table};
+use chisme_sim::sentences::{describe_answers, describe_job};
+use chisme_sim::{Judged, Live, Point, Results};
 
+use super::width::wrap;
 use crate::scenarios::replay_command::ReplayCommand;
 
 /// The maximum number of failures printed. The rest are only counted.
 const MAX_PRINTED_FAILURES: usize = 10;
 
-/// The maximum number of rows in the table of Down events. `--json` output isn't truncated.
-const MAX_DOWNS_ROWS: usize = 20;
+/// The maximum number of lines about Down events for one grid point. `--json` has all of them.
+const MAX_DOWNS_LINES: usize = 20;
 
 /// All results for one scenario.
 pub(crate) struct Batch {
@@ -41,82 +40,6 @@ impl Batch {
     }
 }
 
-/// A column's title, and its cell for one grid point. The cell is `None` if it does not apply.
-type Column = (&'static str, fn(&PointResults<'_>) -> Option<String>);
-
-/// The columns of [`table`].
-const COLUMNS: [Column; 19] = [
-    ("SCENARIO", |row| Some(row.scenario.to_owned())),
-    ("AT", |row| Some(settings(row.point)).filter(|text| !text.is_empty())),
-    ("RUNS", |row| Some(row.summary.runs.to_string())),
-    ("FAILED", |row| Some(row.summary.failed.to_string())),
-    ("NO LEADER", |row| without_leader(&row.summary)),
-    ("BAD ANSWERS", |row| row.summary.bad_answers.map(percent)),
-    ("EMPTY", |row| row.summary.empty_answers.map(percent)),
-    ("FORMED", |row| row.summary.formed.map(time)),
-    ("CONVERGED", |row| Some(row.summary.converged.map_or_else(|| "never".to_owned(), time))),
-    ("DETECTED p50", |row| quantile(row.summary.detection.p50, &row.summary.detection)),
-    ("p99", |row| quantile(row.summary.detection.p99, &row.summary.detection)),
-    ("BY ALL p50", |row| quantile(row.summary.last_detection.p50, &row.summary.last_detection)),
-    ("DOWNS", |row| Some(row.summary.downs.to_string())),
-    ("FALSE DOWNS", |row| part_of(row.summary.false_downs, row.summary.downs)),
-    ("REVIVALS", |row| part_of(row.summary.revivals, row.summary.downs)),
-    ("FLAPS", |row| part_of(row.summary.flaps, row.summary.revivals)),
-    ("SENT/s IN FAULTS", |row| row.summary.datagrams_in_faults.map(|rate| format!("{rate:.1}"))),
-    ("AT REST", |row| row.summary.datagrams_at_rest.map(|rate| format!("{rate:.1}"))),
-    ("B/s", |row| row.summary.bytes_at_rest.map(|rate| format!("{rate:.0}"))),
-];
-
-/// The lines below the table that explain a column, by its title.
-const LEGEND: [(&str, &str); 3] = [
-    ("NO LEADER", "is the time without a leader, in the worst run."),
-    ("BAD ANSWERS", "offered a dead or unreachable instance, or none (EMPTY), on average."),
-    ("FALSE DOWNS", "counts Down events about running, reachable members."),
-];
-
-/// Renders a table with one row per scenario and grid point. Omits the columns that apply to no
-/// row.
-pub(crate) fn table(outcomes: &[Outcome], colours: bool) -> String {
-    let points = by_point(outcomes);
-    let mut columns = COLUMNS.to_vec();
-    columns.retain(|(_, cell)| points.iter().any(|point| cell(point).is_some()));
-    let titles: Vec<&str> = columns.iter().map(|(title, _)| *title).collect();
-    let mut table = Table::new(colours, &titles);
-    for point in &points {
-        table.add_row(columns.iter().map(|column| cell(column, point)));
-    }
-    let mut text = table.render() + "\n";
-    for (title, meaning) in LEGEND {
-        if titles.contains(&title) {
-            _ = writeln!(text, "{title} {meaning}");
-        }
-    }
-    let leaderless: usize = points.iter().map(|point| point.summary.ended_without_leader).sum();
-    if leaderless > 0 {
-        _ = writeln!(text, "{leaderless} of {} runs ended without a leader.", outcomes.len());
-    }
-    let answers = outcomes.iter().filter_map(|run| run.figures.answers);
-    let unrecovered = answers.filter(|answers| answers.are_bad_now).count();
-    if unrecovered > 0 {
-        _ = writeln!(text, "{unrecovered} of {} runs ended with bad answers.", outcomes.len());
-    }
-    let undetected: usize = points.iter().map(|point| point.summary.detection.undetected).sum();
-    if undetected > 0 {
-        _ = writeln!(
-            text,
-            "In {undetected} cases, a failure ended or its observer stopped before a detection."
-        );
-    }
-    let unjudged: u64 = points.iter().map(|point| point.summary.unjudged_downs).sum();
-    if unjudged > 0 {
-        _ = writeln!(
-            text,
-            "{unjudged} Down events are neither right nor wrong, as on very lossy or slow links."
-        );
-    }
-    text
-}
-
 /// Renders the Down events per fault for each grid point. Swarm scenarios are skipped, because
 /// their faults differ between runs.
 pub(crate) fn downs_by_fault(batches: &[Batch]) -> String {
@@ -126,34 +49,13 @@ pub(crate) fn downs_by_fault(batches: &[Batch]) -> String {
             let summary = results.summary();
             if !summary.downs_by_fault.is_empty() {
                 let place = format!("{} {}", batch.scenario.name, settings(&results.point));
-                _ = writeln!(text, "\n{}, in all {} runs:", place.trim_end(), summary.runs);
-                text += &downs_table(&summary.downs_by_fault);
+                text.push('\n');
+                text += &wrap(&format!("What the nodes reported in {}:", place.trim_end()));
+                text += &describe_downs(&summary.downs_by_fault);
             }
         }
     }
     text
-}
-
-fn cell((title, text): &Column, point: &PointResults<'_>) -> Cell {
-    let is_alarming = *title == "FAILED" && point.summary.failed > 0;
-    Cell::new(text(point).unwrap_or_else(|| "-".to_owned()), is_alarming.then_some(Colour::Red))
-}
-
-/// Formats the time without a leader, and marks it if it is only a lower bound.
-fn without_leader(summary: &Summary) -> Option<String> {
-    let mark = if summary.ended_without_leader > 0 { ">" } else { "" };
-    Some(format!("{mark}{}", time(summary.without_leader?)))
-}
-
-/// Formats a detection time, and marks it if it is only a lower bound.
-fn quantile(value: Option<f64>, spread: &Spread) -> Option<String> {
-    let mark = if value == spread.lower_bound { ">" } else { "" };
-    Some(format!("{mark}{}", time(value?)))
-}
-
-/// Formats a count that says nothing if `whole` is zero.
-fn part_of(count: u64, whole: u64) -> Option<String> {
-    if whole == 0 { None } else { Some(count.to_string()) }
 }
 
 /// Formats a grid point as space-separated `key=value` pairs.
@@ -209,7 +111,7 @@ pub(crate) fn targets(judged: &[Judged]) -> String {
     for judged in judged {
         let place = judged.place();
         for line in &judged.expectations {
-            _ = writeln!(text, "{}  {place}: {}", status_label(line), expectation(line));
+            text += &wrap(&format!("{}  {place}: {}", status_label(line), expectation(line)));
         }
     }
     text
@@ -223,7 +125,7 @@ pub(crate) fn known_misses(batches: &[Batch]) -> String {
         let scenario = &batch.scenario.name;
         for name in &batch.scenario.known_misses {
             if let Some(line) = worst_miss(batch, name) {
-                _ = writeln!(text, "{scenario}: known miss: {}", expectation(line));
+                text += &wrap(&format!("{scenario}: known miss: {}", expectation(line)));
             }
         }
         let all = batch.scenario.seeds.clone().count() * batch.scenario.points().len();
@@ -233,10 +135,9 @@ pub(crate) fn known_misses(batches: &[Batch]) -> String {
             continue;
         }
         for name in chisme_sim::no_longer_missed(&batch.scenario, &batch.results) {
-            _ = writeln!(
-                text,
+            text += &wrap(&format!(
                 "{scenario}: {name} is no longer missed: remove it from known_misses"
-            );
+            ));
         }
     }
     text
@@ -292,12 +193,12 @@ pub(crate) fn run(outcome: &Outcome, replay: &ReplayCommand) -> String {
         _ = writeln!(text, "{}  {}", status_label(line), expectation(line));
     }
     for (effect, count) in &outcome.effect_counts {
-        _ = writeln!(text, "{count:>8}  {effect}");
+        text += &wrap(&format!("{count:>8}  {effect}"));
     }
-    text += &downs_table(&outcome.figures.downs_by_fault);
+    text += &describe_downs(&outcome.figures.downs_by_fault);
     let job = outcome.figures.job.map(describe_job);
     for sentence in job.into_iter().chain(outcome.figures.answers.map(describe_answers)) {
-        _ = writeln!(text, "{sentence}");
+        text += &wrap(&sentence);
     }
     let Outcome { seed, events, virtual_seconds, hash, .. } = outcome;
     _ = write!(text, "seed {seed}: {}", verdict(&outcome.verdict));
@@ -394,36 +295,30 @@ pub(crate) const fn verdict(verdict: &Verdict) -> &'static str {
     }
 }
 
-fn time(seconds: f64) -> String {
-    format!("{seconds:.2} s")
-}
-
-/// Renders a table of Down events, with one row for each combination of fault, pair of groups and
-/// reason. Returns an empty string if there were no Down events.
-fn downs_table(all: &[FaultDowns]) -> String {
-    if all.is_empty() {
-        return String::new();
+/// Says under each fault which nodes reported which others down, when, and why.
+fn describe_downs(all: &[FaultDowns]) -> String {
+    let mut shown: Vec<&FaultDowns> = all.iter().take(MAX_DOWNS_LINES).collect();
+    // A fault's rows need not be adjacent, because later runs can add rows to it.
+    shown.sort_by_key(|downs| all.iter().position(|first| first.fault == downs.fault));
+    let mut text = String::new();
+    for of_fault in shown.chunk_by(|one, other| one.fault == other.fault) {
+        text += &wrap(&format!("  {}", of_fault[0].fault));
+        for FaultDowns { down, by, reason, first, last, .. } in of_fault {
+            let when = time_span(*first, *last);
+            let reason = reason.replace('_', " ");
+            text += &wrap(&format!("    {by} reported {down} down after {when} ({reason})"));
+        }
     }
-    let header = ["FAULT", "DOWN", "DECLARED BY", "REASON", "DOWNS", "FIRST AFTER", "LAST AFTER"];
-    let mut table = Table::new(false, &header);
-    for downs in all.iter().take(MAX_DOWNS_ROWS) {
-        let cells = [
-            downs.fault.clone(),
-            downs.down.clone(),
-            downs.by.clone(),
-            downs.reason.clone(),
-            downs.count.to_string(),
-            format!("{:.2} s", downs.first),
-            format!("{:.2} s", downs.last),
-        ];
-        table.add_row(cells.map(Cell::from));
-    }
-    let mut text = table.render() + "\n";
-    if all.len() > MAX_DOWNS_ROWS {
-        text +=
-            &format!("and {} more rows, which `run --json` lists\n", all.len() - MAX_DOWNS_ROWS);
+    if all.len() > shown.len() {
+        _ = writeln!(text, "  and {} more, which `run --json` lists", all.len() - shown.len());
     }
     text
+}
+
+fn time_span(first: f64, last: f64) -> String {
+    let first = format!("{first:.2}");
+    let last = format!("{last:.2}");
+    if first == last { format!("{first} s") } else { format!("{first} to {last} s") }
 }
 
 #[cfg(test)]

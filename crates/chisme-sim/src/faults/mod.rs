@@ -52,6 +52,9 @@ pub struct FaultSpan<'a> {
     pub nodes: &'a [usize],
     /// The numbers of the nodes in each group of the fault, in the order of the file.
     pub groups: &'a [Vec<usize>],
+    /// The sets of nodes that a partition separates. A node that is on no side reaches all sides.
+    /// Empty for other faults, and for a ring of majorities.
+    pub sides: &'a [Vec<usize>],
     /// The start time.
     pub from: Duration,
     /// The end time. None if the fault has no end, or none that is known yet.
@@ -174,6 +177,7 @@ impl Faults {
                 fault: &one.timed.fault,
                 nodes: &one.nodes,
                 groups: &one.groups,
+                sides: &one.sides,
                 from,
                 to,
             });

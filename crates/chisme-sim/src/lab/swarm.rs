@@ -511,11 +511,8 @@ mod tests {
     use super::*;
     use crate::scenario::Fault;
 
-    /// Returns every fault key, extracted from the parser's "unknown field" error.
     fn all_kinds() -> BTreeSet<String> {
-        let error = TimedFault::try_from("no_such_fault = 1").expect_err("unknown").to_string();
-        let (_, kinds) = error.split_once("`again`, ").expect("a list of keys");
-        kinds.split('`').skip(1).step_by(2).map(str::to_owned).collect()
+        crate::scenario::FAULT_EXAMPLES.iter().map(|(key, _)| (*key).to_owned()).collect()
     }
 
     #[test]

@@ -3,10 +3,13 @@
 use std::fmt;
 use std::time::Duration;
 
-use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, Visitor};
+use serde::de::value::SeqAccessDeserializer;
+use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
 use super::group::Group;
+use super::hints;
+use super::partition::Partition;
 use super::subnet::SubnetChange;
 use crate::conditions::{Answer, Link, span};
 
@@ -158,57 +161,6 @@ pub enum Fault {
     Subnet { name: String, nodes: Group, change: SubnetChange },
 }
 
-/// The kinds of network partitions.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(try_from = "PartitionTable")]
-pub enum Partition {
-    /// Partitions a group from all others in both directions.
-    Off(Group),
-    /// Drops datagrams between two groups in both directions. Other nodes still reach both.
-    Between(Group, Group),
-    /// Isolates the groups from each other. The groups must not overlap. A node that is in no group
-    /// is cut off from all other nodes.
-    Islands(Vec<Group>),
-    /// Splits the nodes outside the group into two halves that can't reach each other. The nodes in
-    /// the group can still reach both halves.
-    Bridge(Group),
-    /// Arranges the nodes in a ring. Each reaches just enough of its nearest neighbours to form a
-    /// majority, so each sees a different majority.
-    Majorities,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct PartitionTable {
-    off: Option<Group>,
-    between: Option<Vec<Group>>,
-    islands: Option<Vec<Group>>,
-    bridge: Option<Group>,
-    #[serde(default)]
-    majorities: bool,
-}
-
-impl TryFrom<PartitionTable> for Partition {
-    type Error = &'static str;
-
-    fn try_from(table: PartitionTable) -> Result<Self, &'static str> {
-        let PartitionTable { off, between, islands, bridge, majorities } = table;
-        match (off, between, islands, bridge, majorities) {
-            (Some(group), None, None, None, false) => Ok(Self::Off(group)),
-            (None, Some(groups), None, None, false) => match <[Group; 2]>::try_from(groups) {
-                Ok([one, other]) => Ok(Self::Between(one, other)),
-                Err(_) => Err("`between` takes two groups; for more, use `islands`"),
-            },
-            (None, None, Some(islands), None, false) => Ok(Self::Islands(islands)),
-            (None, None, None, Some(group), false) => Ok(Self::Bridge(group)),
-            (None, None, None, None, true) => Ok(Self::Majorities),
-            _ => Err(
-                "a partition is one of { off }, { between }, { islands }, { bridge }, { majorities = true }",
-            ),
-        }
-    }
-}
-
 /// An attacker that sends datagrams to a group.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -269,6 +221,28 @@ impl<'de> Deserialize<'de> for TimedFault {
     }
 }
 
+/// Parses all faults of a scenario. Unlike a plain `Vec`, it explains the mistake of `[fault]` in
+/// single brackets.
+pub(super) fn list_of_faults<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Vec<TimedFault>, D::Error> {
+    from.deserialize_seq(List)
+}
+
+struct List;
+
+impl<'de> Visitor<'de> for List {
+    type Value = Vec<TimedFault>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the heading [[fault]], in double brackets, above each fault")
+    }
+
+    fn visit_seq<S: SeqAccess<'de>>(self, list: S) -> Result<Self::Value, S::Error> {
+        Vec::deserialize(SeqAccessDeserializer::new(list))
+    }
+}
+
 struct Table;
 
 #[derive(Deserialize)]
@@ -278,7 +252,7 @@ impl<'de> Visitor<'de> for Table {
     type Value = TimedFault;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a table with a fault")
+        f.write_str("a table under the heading [[fault]]")
     }
 
     fn visit_map<M: MapAccess<'de>>(self, mut table: M) -> Result<TimedFault, M::Error> {
@@ -299,8 +273,12 @@ impl<'de> Visitor<'de> for Table {
                 }
             }
         }
-        let problem = "the fault has no kind: add one, such as kill = \"node[1]\"";
-        let fault = fault.ok_or_else(|| M::Error::custom(problem))?;
+        let Some(fault) = fault else {
+            return Err(M::Error::custom(format!(
+                "the fault has no kind. {}",
+                hints::whole_fault()
+            )));
+        };
         Ok(TimedFault { at, lasts, fault, again })
     }
 }
@@ -314,31 +292,16 @@ impl<'de> DeserializeSeed<'de> for Named {
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<Fault, D::Error> {
         let Self(name) = self;
-        let fault = toml::Table::from_iter([(name.clone(), toml::Value::deserialize(from)?)]);
-        fault.try_into().map_err(|error| D::Error::custom(reword(&name, &error)))
+        let value = toml::Value::deserialize(from)?;
+        // serde would also take a list, as the fields of the table in their order.
+        if hints::takes_table(&name) && !value.is_table() {
+            return Err(Error::custom(hints::explain(&name, &value, "expected a table")));
+        }
+        let fault = toml::Table::from_iter([(name.clone(), value.clone())]);
+        fault
+            .try_into()
+            .map_err(|error| Error::custom(hints::explain(&name, &value, error.message())))
     }
-}
-
-/// Rewords serde's error for the fault kind `name`, which users see as an ordinary table key.
-fn reword(name: &str, error: &toml::de::Error) -> String {
-    if name == "crash" {
-        return "`crash` is ambiguous: use `kill` for a process, or `power_off` for its host"
-            .to_owned();
-    }
-    let text = error.to_string();
-    if let Some(faults) = text.strip_prefix(&format!("unknown variant `{name}`, expected one of "))
-    {
-        return format!("unknown field `{name}`, expected one of `at`, `for`, `again`, {faults}");
-    }
-    if !text.contains("expected struct variant") && !text.contains("struct PartitionTable") {
-        return text;
-    }
-    let key = match name {
-        "partition" => "off",
-        "partition_oneway" | "link" => "from",
-        _ => "nodes",
-    };
-    format!("expected a table, such as {name} = {{ {key} = \"node[1]\" }}")
 }
 
 /// The properties common to every fault kind.
@@ -362,8 +325,11 @@ impl Fault {
             Self::Partition(Partition::Between(one, other)) => {
                 ("partition", "partition", vec![one, other])
             }
-            Self::Partition(Partition::Islands(islands)) => {
-                ("partition", "partition into", islands.iter().collect())
+            Self::Partition(Partition::Sides(sides)) if sides.len() == 1 => {
+                ("partition", "partition of", sides.iter().collect())
+            }
+            Self::Partition(Partition::Sides(sides) | Partition::Islands(sides)) => {
+                ("partition", "partition into", sides.iter().collect())
             }
             Self::Partition(Partition::Bridge(nodes)) => {
                 ("partition", "partition bridged by", vec![nodes])
@@ -464,7 +430,7 @@ impl fmt::Display for Fault {
             }
             _ => {
                 let groups: Vec<String> = groups.iter().map(|group| group.to_string()).collect();
-                f.write_str(format!("{description} {}", groups.join(", ")).trim_end())
+                f.write_str(format!("{description} {}", groups.join(" | ")).trim_end())
             }
         }
     }

@@ -1,5 +1,6 @@
-//! Selects the nodes of a fault: `all`, `half`, `third`, `first(3)`, `random(10)`, `node[0]`,
-//! `node[2..5]`, `node[1..]`, `zone:b`, `leader`, `rest`. Several can be combined with `+`.
+//! Selects the nodes of a fault: `n2`, `all`, `half`, `third`, `first(3)`, `random(10)`, `node[0]`,
+//! `node[2..5]`, `node[1..]`, `zone:b`, `leader`, `rest`. Several can be combined in a list, or
+//! with `+` or a comma.
 //!
 //! A group is only a selector. It is resolved to concrete nodes in each run.
 
@@ -8,7 +9,7 @@ use std::str::FromStr;
 
 use rand::Rng;
 use rand::seq::IteratorRandom;
-use serde::de::Error as _;
+use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 /// A description of a set of nodes.
@@ -39,7 +40,7 @@ enum Part {
 /// The error returned when a string is not a valid group.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is not a group: expected all, half, third, first(N), random(N), node[I], node[I..J], node[I..], zone:NAME, leader, rest, or several of these joined with +"
+    "{0:?} selects no nodes: expected a name such as n2, or all, half, third, first(N), random(N), node[I..J], node[I..], zone:NAME, leader or rest. Join several with +"
 )]
 pub struct GroupError(String);
 
@@ -48,7 +49,7 @@ impl FromStr for Group {
 
     fn from_str(text: &str) -> Result<Self, GroupError> {
         let mut parts = Vec::new();
-        for part in text.split('+') {
+        for part in text.split(['+', ',']) {
             let part = Part::parse(part.trim()).ok_or_else(|| GroupError(text.to_owned()))?;
             parts.push(part);
         }
@@ -58,7 +59,33 @@ impl FromStr for Group {
 
 impl<'de> Deserialize<'de> for Group {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        String::deserialize(from)?.parse().map_err(D::Error::custom)
+        from.deserialize_any(TextOrList)
+    }
+}
+
+/// Reads a group from a string such as `"n0+n1"`, or from a list such as `["n0", "n1"]`.
+struct TextOrList;
+
+impl<'de> Visitor<'de> for TextOrList {
+    type Value = Group;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(r#"nodes, such as "n2", ["n0", "n1"] or "half""#)
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Group, E> {
+        text.parse().map_err(E::custom)
+    }
+
+    fn visit_seq<S: SeqAccess<'de>>(self, mut list: S) -> Result<Group, S::Error> {
+        let mut texts = Vec::new();
+        while let Some(group) = list.next_element::<Group>()? {
+            texts.push(group.text);
+        }
+        if texts.is_empty() {
+            return Err(Error::invalid_length(0, &self));
+        }
+        self.visit_str(&texts.join("+"))
     }
 }
 
@@ -72,6 +99,9 @@ impl Part {
         }
         if let Some(numbers) = between(text, "node[", "]") {
             return Self::parse_numbers(numbers);
+        }
+        if let Some(node) = number_of(text) {
+            return Some(Self::Range(node, node.checked_add(1)?));
         }
         match text {
             "all" => Some(Self::All),
@@ -110,10 +140,10 @@ impl Part {
                 Err(format!("has an empty range {from}..{to}: the end is not included"))
             }
             Self::Range(_, to) if *to > count => {
-                Err(format!("names node {}; there are nodes 0 to {last}", to - 1))
+                Err(format!("names n{}, but the nodes are n0 to n{last}", to - 1))
             }
             Self::From(from) if *from >= count => {
-                Err(format!("begins with node {from}; there are nodes 0 to {last}"))
+                Err(format!("begins with n{from}, but the nodes are n0 to n{last}"))
             }
             Self::Zone(zone) if !zones.iter().take(count).any(|known| known == zone) => {
                 let known = if zones.is_empty() { "none".to_owned() } else { zones.join(", ") };
@@ -122,6 +152,12 @@ impl Part {
             _ => Ok(()),
         }
     }
+}
+
+/// Returns the number of the node called `name`: 2 for `n2`, or for its full name `n2@sim`.
+fn number_of(name: &str) -> Option<usize> {
+    let label = name.strip_suffix("@sim").unwrap_or(name);
+    label.strip_prefix('n')?.parse().ok()
 }
 
 /// Strips the prefix `start` and the suffix `end`, or returns `None` if either is missing.
@@ -149,6 +185,11 @@ impl Group {
     /// Returns whether this is the group `rest`.
     pub(crate) fn is_rest(&self) -> bool {
         self.parts == [Part::Rest]
+    }
+
+    /// Returns whether the group is the name of one node, such as `n2`.
+    pub(super) fn is_node_name(&self) -> bool {
+        number_of(&self.text).is_some()
     }
 
     /// Returns whether any part of the group depends on the random seed.
@@ -256,6 +297,8 @@ mod tests {
 
     #[test]
     fn groups_resolve_to_the_described_nodes() {
+        assert_eq!(resolve("n2"), [2]);
+        assert_eq!(resolve("n4, n0+n2@sim"), [0, 2, 4]);
         assert_eq!(resolve("all"), [0, 1, 2, 3, 4, 5]);
         assert_eq!(resolve("half"), [0, 1, 2]);
         assert_eq!(resolve("third"), [0, 1]);
@@ -272,7 +315,7 @@ mod tests {
 
     #[test]
     fn invalid_groups_are_quoted_in_errors() {
-        for text in ["", "nobody", "node[x]", "node[..3]", "first(", "zone:", "all+"] {
+        for text in ["", "nobody", "n", "n-1", "node[x]", "node[..3]", "first(", "zone:", "all+"] {
             let error = text.parse::<Group>().expect_err(text).to_string();
             assert!(error.contains(&format!("{text:?}")), "{error}");
         }

@@ -9,7 +9,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
 use super::expect::{AllowedEvent, Expect, Target};
-use super::fault::TimedFault;
+use super::fault::{TimedFault, list_of_faults};
 use super::group::Group;
 use super::subnet::Subnet;
 use crate::conditions::{Link, span};
@@ -46,7 +46,7 @@ pub struct Scenario {
     #[serde(default, rename = "subnet")]
     pub subnets: Vec<Subnet>,
     /// The faults, sorted by time.
-    #[serde(default, rename = "fault")]
+    #[serde(default, rename = "fault", deserialize_with = "list_of_faults")]
     pub faults: Vec<TimedFault>,
     /// The maximum time from the end of the last fault until all views are correct. Default: 60 s,
     /// or twice the longest detection timeout if that is longer.
@@ -198,7 +198,7 @@ impl Default for Ranges {
 
 /// The nodes and how they start.
 #[derive(Clone, Debug, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default, deny_unknown_fields, expecting = "a table, such as nodes = { count = 5 }")]
 pub struct Nodes {
     /// The number of nodes. They are labelled n0, n1 and so on.
     pub count: usize,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use toml::{Table, Value};
 
 use super::fault::{Fault, TimedFault};
+use super::hints;
 use super::key_path::{ScenarioError, invalid, replace};
 use super::model::Scenario;
 use super::validate::{self, MAX_REPETITIONS};
@@ -20,8 +21,13 @@ impl Scenario {
     /// # Errors
     /// Returns a [`ScenarioError`] with line and key if the text is invalid.
     pub fn parse(name: &str, text: &str) -> Result<Self, ScenarioError> {
+        let table: Table = toml::from_str(text).map_err(syntax)?;
+        for (key, value) in &table {
+            if let Some(hint) = hints::misplaced(key, value) {
+                return Err(invalid(key, hint).in_file(text));
+            }
+        }
         let scenario: Self = toml::from_str(text).map_err(syntax)?;
-        let table = toml::from_str(text).map_err(syntax)?;
         let checked = scenario.complete(name, table).and_then(|scenario| {
             validate::targets(&scenario)?;
             scenario.checked()
@@ -116,6 +122,9 @@ impl Scenario {
         let mut table = self.table.clone();
         for (path, value) in settings {
             check_fault_number(path, &table)?;
+            if let Some(hint) = hints::misplaced(path, value) {
+                return Err(invalid(path, hint));
+            }
             replace(&mut table, path, Some(value.clone()))
                 .ok_or_else(|| invalid(path, "is not a setting of this scenario"))?;
             if let Some(Value::Table(grid)) = table.get_mut("grid") {
@@ -138,7 +147,10 @@ impl Scenario {
         validate::swarm(&self)?;
         if !self.table.contains_key("nodes") {
             let Some(ranges) = &self.swarm else {
-                return Err(invalid("nodes", "is missing: add [nodes] with a count"));
+                return Err(invalid(
+                    "nodes",
+                    "is missing: add a line such as nodes = { count = 5 }",
+                ));
             };
             self.nodes.count = *ranges.nodes.end();
         }

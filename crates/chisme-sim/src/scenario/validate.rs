@@ -14,10 +14,11 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 use super::expect::{CONVERGED, Expect, QUIET};
-use super::fault::{Attack, Fault, LEAVE_TIME, Partition, TimedFault};
+use super::fault::{Attack, Fault, LEAVE_TIME, TimedFault};
 use super::group::Group;
 use super::key_path::{ScenarioError, entry, invalid};
 use super::model::{Scenario, Tuning};
+use super::partition::Partition;
 use crate::conditions::{Answer, DRIFT, Latency, Link, MAX_DURATION};
 
 /// The maximum number of repetitions of one fault.
@@ -408,13 +409,20 @@ fn groups_of(fault: &Fault, count: usize, zones: &[String], happens: bool) -> Re
             Ok(())
         }
         (
-            Fault::Partition(Partition::Off(_) | Partition::Islands(_) | Partition::Bridge(_))
+            Fault::Partition(
+                Partition::Sides(_)
+                | Partition::Off(_)
+                | Partition::Islands(_)
+                | Partition::Bridge(_),
+            )
             | Fault::FlipFlop { .. },
             [.., last],
         ) if members.last().is_some_and(|members| members.len() == count) => {
             Err(format!("has no effect: \"{last}\" includes every node"))
         }
-        (Fault::Partition(Partition::Islands(_)), _) => disjoint(&groups, &members),
+        (Fault::Partition(Partition::Sides(_) | Partition::Islands(_)), _) => {
+            disjoint(&groups, &members)
+        }
         (Fault::Partition(Partition::Bridge(_)), [bridge]) if members[0].len() + 1 == count => {
             Err(format!(
                 "has no effect: only one node is outside of \"{bridge}\", and two halves need two"
@@ -440,12 +448,12 @@ fn disjoint(islands: &[&Group], members: &[Vec<usize>]) -> Result<(), String> {
             let has_rest = one.is_rest() || other.is_rest();
             if !has_rest && (one.is_drawn() || other.is_drawn()) {
                 return Err(format!(
-                    "islands \"{other}\" and \"{one}\" may overlap: a random island, or the leader, can only be combined with \"rest\""
+                    "the sides \"{other}\" and \"{one}\" may overlap: a random side, or the leader, can only be combined with \"rest\""
                 ));
             }
             if let Some(node) = members[place].iter().find(|node| members[earlier].contains(node)) {
                 return Err(format!(
-                    "node {node} is on two islands, \"{other}\" and \"{one}\"; for nodes that reach both sides, use `bridge` or `between`"
+                    "n{node} is on two sides, \"{other}\" and \"{one}\"; for nodes that reach both sides, use `bridge` or `between`"
                 ));
             }
         }

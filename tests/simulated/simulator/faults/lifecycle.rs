@@ -10,7 +10,7 @@ use chisme_sim::{SimCluster, millis, secs};
 use crate::simulator::scenario_reference::accepted;
 
 /// Examples of every fault kind, in scenario file syntax. Faults in the same entry start together.
-const EACH: [&[&str]; 41] = [
+const EACH: [&[&str]; 42] = [
     &["link = { from = 'node[0]', to = 'rest', both_ways = true, is = { loss = 0.5 } }"],
     &[
         "link = { from = 'all', to = 'all', is = { duplicate = 0.3, reorder = 0.3, corrupt = 0.1 } }",
@@ -59,6 +59,7 @@ const EACH: [&[&str]; 41] = [
     &["pause = 'node[6]'"],
     &["kill = 'random(2)'"],
     &["partition = { between = ['node[1]', 'node[2..5]'] }"],
+    &["partition = [['n0', 'n1'], ['n2']]"],
 ];
 
 fn eight(seed: u64) -> SimCluster {
@@ -250,15 +251,15 @@ fn runs_with_faults_are_deterministic() {
 fn invalid_fault_error_names_the_key() {
     for (text, names) in [
         ("freze = 'node[1]'", "freze"),
-        ("freeze = 'n1'", "\"n1\""),
+        ("freeze = 'node1'", "\"node1\""),
         ("at = '1s'", "has no kind"),
-        ("freeze = 'node[9]'", "frozen: node[9]: \"node[9]\" names node 9; there are nodes 0 to 7"),
+        ("freeze = 'node[9]'", "frozen: node[9]: \"node[9]\" names n9, but the nodes are n0 to n7"),
         ("power_off = 'random(99)'", "selects 99 of 8 nodes; from 1 to 8 are allowed"),
-        ("power_off = 'node[1]+node[77]'", "names node 77"),
+        ("power_off = 'node[1]+node[77]'", "names n77"),
         ("power_off = 'node[1]+zone:typo'", "names zone \"typo\"; nodes.zones has a, b"),
         (
             "link = { from = 'node[1]', to = 'node[8]', is = { loss = 0.5 } }",
-            "links from node[1] to node[8]: loss 50 %: \"node[8]\" names node 8",
+            "links from node[1] to node[8]: loss 50 %: \"node[8]\" names n8",
         ),
         (
             "partition_oneway = { from = 'all', to = 'rest' }",

@@ -23,6 +23,8 @@ pub(super) struct Ongoing {
     /// The affected machines. `others` holds the machines at the far end of the affected links.
     pub(super) nodes: Vec<usize>,
     others: Vec<usize>,
+    /// The sets of machines that a partition separates. Empty for other faults.
+    pub(super) sides: Vec<Vec<usize>>,
     pub(super) began: Option<Instant>,
     pub(super) ended: Option<Instant>,
     /// How many times the fault has taken effect. Some effects are only added by `count_effects`.
@@ -74,6 +76,7 @@ impl Ongoing {
             }
         };
         Self {
+            sides: sides(&timed.fault, &groups, &others),
             timed,
             count,
             zones: zones.len(),
@@ -427,11 +430,8 @@ impl Ongoing {
             Partition::Between(..) => {
                 vec![Scope::Between(nodes.clone(), others.clone()), Scope::Between(others, nodes)]
             }
-            Partition::Islands(_) => vec![self.parts(&self.groups, &[])],
-            Partition::Bridge(_) => {
-                // Split the non-bridge machines into two halves, connected only through the bridge.
-                let (one, other) = self.others.split_at(self.others.len() / 2);
-                vec![self.parts(&[one.to_vec(), other.to_vec()], &self.nodes)]
+            Partition::Sides(_) | Partition::Islands(_) | Partition::Bridge(_) => {
+                vec![self.parts()]
             }
             // Each node reaches just enough of its nearest ring neighbours to form a majority with
             // them.
@@ -447,21 +447,14 @@ impl Ongoing {
         }
     }
 
-    /// Returns the links that cross between `parts`. Machines in `both` stay connected to every
-    /// part.
-    fn parts(&self, parts: &[Vec<usize>], both: &[usize]) -> Scope {
-        // Start with each machine in its own part, so that unlisted machines are isolated.
-        let mut part_of: Vec<u32> = Vec::new();
-        for node in 0..self.count {
-            part_of.push(u32::MAX - u32::try_from(node).unwrap_or(0));
-        }
-        for (number, part) in (1..).zip(parts) {
-            for &node in part {
+    /// Returns the links that cross between the sides. A machine on no side is in part 0, and stays
+    /// connected to all parts.
+    fn parts(&self) -> Scope {
+        let mut part_of = vec![0; self.count];
+        for (number, side) in (1..).zip(&self.sides) {
+            for &node in side {
                 part_of[node] = number;
             }
-        }
-        for &node in both {
-            part_of[node] = 0;
         }
         Scope::Parts(part_of)
     }
@@ -472,4 +465,25 @@ impl Ongoing {
         self.link_effects += effects;
         self.effects += effects.total();
     }
+}
+
+/// Returns the sets of machines that `fault` separates, given the members of its `groups` and the
+/// `others` outside of them. A machine that is on no side still reaches all sides.
+fn sides(fault: &Fault, groups: &[Vec<usize>], others: &[usize]) -> Vec<Vec<usize>> {
+    let partition = match fault {
+        Fault::Partition(partition) => partition,
+        Fault::PartitionOneway { .. } => return groups.to_vec(),
+        _ => return Vec::new(),
+    };
+    let mut sides = groups.to_vec();
+    match partition {
+        Partition::Sides(_) | Partition::Off(_) => sides.push(others.to_vec()),
+        Partition::Islands(_) => sides.extend(others.iter().map(|&node| vec![node])),
+        Partition::Bridge(_) => {
+            let (one, other) = others.split_at(others.len() / 2);
+            sides = vec![one.to_vec(), other.to_vec()];
+        }
+        Partition::Between(..) | Partition::Majorities => {}
+    }
+    sides
 }

@@ -1,0 +1,223 @@
+//! The result tables of `chisme-sim run`. They fit a terminal of 80 columns, so they have only the
+//! main figures. `--json` has all of them.
+
+use std::fmt::Write as _;
+
+use chisme_sim::Summary;
+use chisme_sim::outcome::Outcome;
+use chisme_sim::report::{PointResults, by_point};
+use chisme_sim::sentences::percent;
+use chisme_terminal::{Colour, escape_controls};
+
+use super::results::settings;
+use super::width::{WIDTH, wrap};
+
+/// The space between two columns.
+const GAP: &str = "  ";
+
+/// The title of the column that turns red.
+const FAILED: &str = "FAILED";
+
+#[derive(Clone, Copy)]
+struct Column {
+    title: &'static str,
+    /// The legend below the tables. Empty if the title says enough.
+    meaning: &'static str,
+    /// Returns the cell for one grid point, or `None` if the figure does not apply to it.
+    cell: fn(&Summary) -> Option<String>,
+}
+
+/// What the nodes saw of each other.
+const MEMBERSHIP: [Column; 5] = [
+    Column { title: "RUNS", meaning: "", cell: |all| Some(all.runs.to_string()) },
+    Column { title: FAILED, meaning: "", cell: |all| Some(all.failed.to_string()) },
+    Column {
+        title: "DETECTED",
+        meaning: "time until the last node reported a failed node down (median)",
+        cell: detected,
+    },
+    Column {
+        title: "CONVERGED",
+        meaning: "time after the faults until all member lists were right (worst run)",
+        cell: |all| Some(all.converged.map_or_else(|| "never".to_owned(), time)),
+    },
+    Column {
+        title: "FALSE DOWNS",
+        meaning: "reports that a running, reachable node was down (all runs)",
+        cell: |all| Some(all.false_downs.to_string()),
+    },
+];
+
+/// What that meant for a leader election and a service, in scenarios that have them.
+const APPLICATION: [Column; 2] = [
+    Column {
+        title: "NO LEADER",
+        meaning: "time without a leader (worst run)",
+        cell: without_leader,
+    },
+    Column {
+        title: "BAD ANSWERS",
+        meaning: "lookups that returned a dead or unreachable instance, or none",
+        cell: |all| all.bad_answers.map(percent),
+    },
+];
+
+/// Renders the tables, with a row for each scenario and grid point, and their legend. Leaves out
+/// the columns that apply to no row.
+pub(crate) fn render(outcomes: &[Outcome], colours: bool) -> String {
+    let points = by_point(outcomes);
+    let mut text = String::new();
+    let mut legend = String::new();
+    for columns in [&MEMBERSHIP[..], &APPLICATION[..]] {
+        let Some(table) = Table::new(columns, &points) else { continue };
+        text += &table.render(colours);
+        text.push('\n');
+        for Column { title, meaning, .. } in table.columns {
+            if !meaning.is_empty() {
+                legend += &wrap(&format!("{title}: {meaning}"));
+            }
+        }
+    }
+    text + &legend + &remarks(outcomes, &points)
+}
+
+struct Table<'a> {
+    columns: Vec<Column>,
+    rows: Vec<&'a PointResults<'a>>,
+}
+
+impl<'a> Table<'a> {
+    /// Keeps the rows and columns that have a figure. Returns `None` if there is no figure at all.
+    fn new(columns: &[Column], points: &'a [PointResults<'a>]) -> Option<Self> {
+        let mut columns = columns.to_vec();
+        columns.retain(|column| points.iter().any(|point| column.applies_to(point)));
+        let mut rows: Vec<_> = points.iter().collect();
+        rows.retain(|point| columns.iter().any(|column| column.applies_to(point)));
+        if rows.is_empty() { None } else { Some(Self { columns, rows }) }
+    }
+
+    /// Puts the name of a scenario above the rows of its grid points. A label that is too long for
+    /// the first column gets lines of its own.
+    fn render(&self, colours: bool) -> String {
+        let widths: Vec<usize> = self.columns.iter().map(|column| self.width_of(column)).collect();
+        let label_width = self.label_width(&widths);
+        let mut text = format!("{:label_width$}", "SCENARIO");
+        for (column, width) in self.columns.iter().zip(&widths) {
+            _ = write!(text, "{GAP}{:>width$}", column.title);
+        }
+        text.push('\n');
+
+        let mut previous = None;
+        for row in &self.rows {
+            if !row.point.is_empty() && previous != Some(row.scenario) {
+                text += &wrap(&escape_controls(row.scenario));
+            }
+            previous = Some(row.scenario);
+            let mut label = label(row);
+            if label.chars().count() > label_width {
+                text += &wrap(&label);
+                label.clear();
+            }
+            _ = write!(text, "{label:label_width$}");
+            for (column, width) in self.columns.iter().zip(&widths) {
+                let mut cell = format!("{:>width$}", column.text(row));
+                if colours && column.title == FAILED && row.summary.failed > 0 {
+                    cell = Colour::Red.paint(&cell);
+                }
+                _ = write!(text, "{GAP}{cell}");
+            }
+            text.push('\n');
+        }
+        text
+    }
+
+    fn width_of(&self, column: &Column) -> usize {
+        let cells = self.rows.iter().map(|row| column.text(row).chars().count());
+        cells.fold(column.title.len(), usize::max)
+    }
+
+    /// Returns the width of the longest label that fits beside columns of these `widths`.
+    fn label_width(&self, widths: &[usize]) -> usize {
+        let figures: usize = widths.iter().map(|width| GAP.len() + width).sum();
+        let mut longest = "SCENARIO".len();
+        for row in &self.rows {
+            let width = label(row).chars().count();
+            if width + figures <= WIDTH {
+                longest = longest.max(width);
+            }
+        }
+        longest
+    }
+}
+
+impl Column {
+    fn applies_to(&self, row: &PointResults<'_>) -> bool {
+        (self.cell)(&row.summary).is_some()
+    }
+
+    fn text(&self, row: &PointResults<'_>) -> String {
+        (self.cell)(&row.summary).unwrap_or_else(|| "-".to_owned())
+    }
+}
+
+/// Returns the name of the scenario, or the indented settings if the row is a point of its grid.
+fn label(row: &PointResults<'_>) -> String {
+    if row.point.is_empty() {
+        return escape_controls(row.scenario);
+    }
+    format!("  {}", escape_controls(&settings(row.point)))
+}
+
+/// Formats the median detection time, and marks it if it is only a lower bound.
+fn detected(summary: &Summary) -> Option<String> {
+    let spread = summary.last_detection;
+    let mark = if spread.p50 == spread.lower_bound { ">" } else { "" };
+    Some(format!("{mark}{}", time(spread.p50?)))
+}
+
+/// Formats the time without a leader, and marks it if it is only a lower bound.
+fn without_leader(summary: &Summary) -> Option<String> {
+    let mark = if summary.ended_without_leader > 0 { ">" } else { "" };
+    Some(format!("{mark}{}", time(summary.without_leader?)))
+}
+
+fn time(seconds: f64) -> String {
+    format!("{seconds:.2} s")
+}
+
+/// Says what the figures leave out.
+fn remarks(outcomes: &[Outcome], points: &[PointResults<'_>]) -> String {
+    let mut text = String::new();
+    let runs = outcomes.len();
+    let mut downs = points.iter().flat_map(|point| &point.summary.downs_by_fault);
+    if downs.any(|downs| downs.reason == "frozen") {
+        text += &wrap(
+            "A frozen process counts as failed only after its max_freeze, 10 s by default. \
+             DETECTED is the time after that.",
+        );
+    }
+    let leaderless: usize = points.iter().map(|point| point.summary.ended_without_leader).sum();
+    if leaderless > 0 {
+        text += &wrap(&format!("{leaderless} of {runs} runs ended without a leader."));
+    }
+    let answers = outcomes.iter().filter_map(|run| run.figures.answers);
+    let unrecovered = answers.filter(|answers| answers.are_bad_now).count();
+    if unrecovered > 0 {
+        text += &wrap(&format!("{unrecovered} of {runs} runs ended with bad answers."));
+    }
+    let undetected: usize = points.iter().map(|point| point.summary.detection.undetected).sum();
+    if undetected > 0 {
+        text += &wrap(&format!(
+            "In {undetected} cases, a node did not detect a failure, because the failure ended or \
+             the node stopped first."
+        ));
+    }
+    let unjudged: u64 = points.iter().map(|point| point.summary.unjudged_downs).sum();
+    if unjudged > 0 {
+        text += &wrap(&format!(
+            "{unjudged} down reports count as neither right nor false, for example because the \
+             link was very lossy or slow."
+        ));
+    }
+    text
+}
