@@ -76,7 +76,7 @@ traefik_serves() {
 }
 
 # has_rejected_pods APP COUNT: checks that at least COUNT pods report a seed that ignores them.
-has_rejected_pods() { [ "$(answers /ready "$1" | grep -c 'ignores the handshake')" -ge "$2" ]; }
+has_rejected_pods() { [ "$(answers /ready "$1" | grep -c 'does not accept this node')" -ge "$2" ]; }
 
 # Starts an agent that joins the cluster of sidecar.yaml, and prints its address.
 start_client_agent() {

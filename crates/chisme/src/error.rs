@@ -7,9 +7,9 @@ use chisme_proto::{CandidacyError, NotReady, ParseError, PublishError, RecordErr
 /// The general error of this crate. The message says what to do, and [`kind`](Self::kind) is for
 /// programs.
 ///
-/// `?` converts the errors of all methods into this type. Except for [`Stopped`], the original
-/// error is then the [`source`](std::error::Error::source), which you can downcast. The message is
-/// complete without the source.
+/// `?` converts the errors of all methods into this type, and [`get_ref`](Self::get_ref) returns
+/// the original error. The message includes the cause, so the error has no
+/// [`source`](std::error::Error::source). Otherwise, anyhow would print the cause twice.
 ///
 /// ```no_run
 /// use chisme::Cluster;
@@ -26,7 +26,7 @@ use chisme_proto::{CandidacyError, NotReady, ParseError, PublishError, RecordErr
 pub struct Error {
     kind: ErrorKind,
     message: String,
-    source: Option<Box<dyn std::error::Error + Send + Sync>>,
+    inner: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
 
 /// The kinds of [`Error`].
@@ -70,23 +70,26 @@ impl Error {
         self.kind
     }
 
-    pub(crate) fn new(kind: ErrorKind, message: impl Display) -> Self {
-        Self { kind, message: message.to_string(), source: None }
+    /// Returns the more specific error behind this one, such as a [`NotReady`] or a
+    /// [`StartError`](crate::StartError), which you can downcast. Returns `None` if there is none.
+    pub fn get_ref(&self) -> Option<&(dyn std::error::Error + Send + Sync + 'static)> {
+        self.inner.as_deref()
     }
 
-    /// Creates an error with the message of `source`.
+    pub(crate) fn new(kind: ErrorKind, message: impl Display) -> Self {
+        Self { kind, message: message.to_string(), inner: None }
+    }
+
+    /// Creates an error with the message of `inner`.
     pub(crate) fn wrap(
         kind: ErrorKind,
-        source: impl std::error::Error + Send + Sync + 'static,
+        inner: impl std::error::Error + Send + Sync + 'static,
     ) -> Self {
-        Self::new(kind, &source).with_source(source)
+        Self::new(kind, &inner).with_inner(inner)
     }
 
-    pub(crate) fn with_source(
-        self,
-        source: impl std::error::Error + Send + Sync + 'static,
-    ) -> Self {
-        Self { source: Some(Box::new(source)), ..self }
+    pub(crate) fn with_inner(self, inner: impl std::error::Error + Send + Sync + 'static) -> Self {
+        Self { inner: Some(Box::new(inner)), ..self }
     }
 
     pub(crate) fn stalled() -> Self {

@@ -130,7 +130,10 @@ fn node_logs_likely_reason_for_silent_seeds() {
     // seed does not answer.
     other.expect_log(&["no seed answers", "different cookie or cluster name"]);
     let status = other.run(&["status"]).expect_success();
-    assert!(status.contains("ignores the handshake") && !status.contains("secrets"), "{status}");
+    assert!(
+        status.contains("does not accept this node") && !status.contains("secrets"),
+        "{status}"
+    );
 }
 
 #[test]

@@ -76,7 +76,10 @@ fn agent_with_another_cookie_is_not_ready_and_says_why() {
         reason.contains("different cookie")
     });
     assert!(
-        stranger.run(&["status"]).expect_success().contains("greets but ignores the handshake")
+        stranger
+            .run(&["status"])
+            .expect_success()
+            .contains("is running, but does not accept this node")
     );
     let wait = stranger.run(&["wait", "--timeout", "1s"]);
     assert_eq!(wait.status, Some(1), "{wait}");

@@ -85,7 +85,7 @@ impl fmt::Display for ContactResult {
                 "no greeting: the host is down or frozen, a firewall or its allow list blocks this \
                  node, or another program has the port",
             ),
-            Self::Ignored(_) => f.write_str(IGNORES_HANDSHAKE),
+            Self::Ignored(_) => write!(f, "the node there {IGNORES_HANDSHAKE}"),
         }
     }
 }

@@ -6,8 +6,9 @@ use std::net::SocketAddr;
 use super::numbered;
 
 /// The finding for a node that answers only over TCP, with its three possible causes.
-pub(crate) const IGNORES_HANDSHAKE: &str = "greets but ignores the handshake: different cookie or \
-    cluster name, blocked UDP (Docker needs -p 4747:4747/udp too), or required encryption";
+pub(crate) const IGNORES_HANDSHAKE: &str = "is running, but does not accept this node. It probably \
+    has a different cookie or cluster name. Otherwise, it requires encryption, or UDP is blocked \
+    (Docker needs -p 4747:4747/udp too)";
 
 numbered! {
     /// The state of a node in relation to its cluster.
@@ -50,7 +51,9 @@ pub enum NotReady {
     #[error("the seeds have not been resolved: check DNS, or the seed file or command")]
     SeedsUnresolved,
     /// The seeds resolve to other nodes, but no ready node has admitted this one yet.
-    #[error("the seeds resolve to other nodes, but none of them has answered as a ready node yet")]
+    #[error(
+        "the seeds resolve to other nodes, but none of them has answered as a ready node yet: if this lasts, check the cookie and the firewall"
+    )]
     SeedsSilent,
     /// The seed at this address sends a greeting over TCP, but does not answer the UDP handshake.
     #[error("the seed {0} {IGNORES_HANDSHAKE}")]

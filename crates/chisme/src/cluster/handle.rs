@@ -258,7 +258,7 @@ impl Cluster {
         let parsed: Seed = seed.parse().map_err(Error::invalid)?;
         let contacts = self.resolve(&parsed).await?.map_err(|error| {
             let message = format!("cannot resolve {seed}: {error}");
-            Error::new(ErrorKind::Unreachable, message).with_source(error)
+            Error::new(ErrorKind::Unreachable, message).with_inner(error)
         })?;
         let mut report = ConnectReport { contacts: self.dial(contacts.clone()).await? };
         // A slow name server may have answered by now, with other addresses than its spare.

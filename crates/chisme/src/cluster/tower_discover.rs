@@ -116,7 +116,13 @@ mod tests {
             member.record = Record::default().with_service(Service::new("billing", 80)).into();
         }
         let snapshot = Arc::new(Snapshot::new(Member::started("me@h", 1), members));
-        Published { version: 1, snapshot, connectivity: Connectivity::default(), stopped: None }
+        Published {
+            version: 1,
+            snapshot,
+            connectivity: Connectivity::default(),
+            refusal: None,
+            stopped: None,
+        }
     }
 
     fn changes(endpoints: &mut Discovery<(), impl FnMut(&Instance) + Unpin>) -> Vec<String> {

@@ -92,14 +92,15 @@ pub(crate) async fn wait_for(
         return Ok(snapshot.ok_or(Stopped)?);
     }
     let published = snapshots.get();
-    match published.connectivity.not_ready {
-        None => Ok(published.snapshot),
-        Some(NotReady::Stopped) => Err(Stopped.into()),
-        Some(reason) => {
-            let message = format!("the node is not ready after {timeout:?}: {reason}");
-            Err(Error::new(ErrorKind::NotReady, message).with_source(reason))
-        }
-    }
+    let Some(reason) = published.connectivity.not_ready else { return Ok(published.snapshot) };
+    let explanation = match (reason, published.refusal) {
+        (NotReady::Stopped, _) => return Err(Stopped.into()),
+        // The text of `Refused` points to the log, which a small program may not have.
+        (NotReady::Refused, Some(refusal)) => refusal.to_string(),
+        _ => reason.to_string(),
+    };
+    let message = format!("the node is not ready after {timeout:?}: {explanation}");
+    Err(Error::new(ErrorKind::NotReady, message).with_inner(reason))
 }
 
 /// Returns the services that have no available instance.

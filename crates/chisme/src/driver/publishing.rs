@@ -9,7 +9,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use chisme_proto::{
-    Change, Connectivity, Event as NodeEvent, MemberState, NodeState, NotReady, StopReason,
+    Change, Connectivity, Event as NodeEvent, MemberState, NodeState, NotReady, StopReason, Warning,
 };
 
 use super::Driver;
@@ -120,6 +120,7 @@ impl Driver {
         let members = events.iter().filter_map(|queued| queued.event.member());
         let changed: Vec<_> = members.map(|member| member.name.clone()).collect();
         let connectivity = self.node.reach();
+        let refusal = events.iter().rev().find_map(|queued| as_refusal(&queued.event));
         // Publish the snapshot before the events so that a reader that receives an `Up` or `Down`
         // event finds the change already reflected in the snapshot.
         self.publisher.snapshots.modify(|published| {
@@ -130,6 +131,9 @@ impl Driver {
                 && connectivity.not_ready.is_none();
             if !becomes_ready {
                 published.connectivity = connectivity;
+            }
+            if let Some(refusal) = refusal {
+                published.refusal = Some(Arc::new(refusal.clone()));
             }
             if !changed.is_empty() {
                 published.version = self.publisher.version;
@@ -207,6 +211,17 @@ fn affects_gauges(event: &Event) -> bool {
     match event {
         Event::Updated(_, changes) => changes.contains(&Change::Candidacies),
         _ => true,
+    }
+}
+
+/// Returns the event's warning, if it says why the cluster refuses this node.
+const fn as_refusal(event: &Event) -> Option<&Warning> {
+    let Event::Warning(warning) = event else { return None };
+    match warning {
+        Warning::Refused { by_peer: true, .. } | Warning::NameConflict { ours: true, .. } => {
+            Some(warning)
+        }
+        _ => None,
     }
 }
 

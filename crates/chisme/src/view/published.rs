@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use chisme_proto::{Connectivity, MemberState, Node, NodeName, NodeState, NotReady, StopReason};
+use chisme_proto::{
+    Connectivity, MemberState, Node, NodeName, NodeState, NotReady, StopReason, Warning,
+};
 
 use super::clock::Clock;
 use super::latest;
@@ -15,6 +17,8 @@ pub(crate) struct Published {
     pub(crate) version: u64,
     pub(crate) snapshot: Arc<Snapshot>,
     pub(crate) connectivity: Connectivity,
+    /// The latest warning that says why the cluster refuses this node.
+    pub(crate) refusal: Option<Arc<Warning>>,
     /// Why the node stopped. `None` while it is running or leaving.
     pub(crate) stopped: Option<StopReason>,
 }
@@ -24,7 +28,7 @@ impl Published {
     pub(crate) fn of(node: &Node, clock: &Clock, version: u64, prefer: &[String]) -> Self {
         let others = node.members().into_iter().map(|view| clock.member(view));
         let snapshot = Arc::new(Snapshot::new(clock.member(node.local()), others).prefer(prefer));
-        Self { version, snapshot, connectivity: node.reach(), stopped: None }
+        Self { version, snapshot, connectivity: node.reach(), refusal: None, stopped: None }
     }
 
     /// Returns whether the node is running and has not started to leave.

@@ -8,14 +8,15 @@ use chisme::{Cluster, Cookie, Error, ErrorKind, NotReady, PublishError, StartErr
 use crate::{node_at, started};
 
 #[tokio::test]
-async fn start_error_keeps_its_message_and_becomes_the_source() {
+async fn start_error_keeps_its_message_and_can_be_downcast() {
     let taken = UdpSocket::bind("127.0.0.1:0").expect("bind the socket");
     let addr = taken.local_addr().expect("an address");
     let error = Error::from(node_at("a@h", addr).start().await.expect_err("the port is taken"));
     assert_eq!(error.kind(), ErrorKind::System);
     assert!(error.to_string().contains(&addr.to_string()), "{error}");
-    let source = error.source().and_then(|source| source.downcast_ref());
-    assert!(matches!(source, Some(StartError::Bind { .. })), "{source:?}");
+    let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
+    assert!(matches!(inner, Some(StartError::Bind { .. })), "{inner:?}");
+    assert!(error.source().is_none(), "a report would repeat the cause");
 
     let error = Error::from(Cluster::builder("a@h").start().await.expect_err("no cookie"));
     assert_eq!(error.kind(), ErrorKind::InvalidInput);
@@ -44,6 +45,6 @@ fn only_a_message_that_may_have_been_delivered_is_not_confirmed() {
     ] {
         let error = Error::from(original);
         assert_eq!(error.kind(), kind);
-        assert_eq!(error.source().and_then(|source| source.downcast_ref()), Some(&original));
+        assert_eq!(error.get_ref().and_then(|inner| inner.downcast_ref()), Some(&original));
     }
 }

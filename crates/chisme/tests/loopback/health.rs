@@ -32,6 +32,8 @@ async fn refused_or_stopped_node_is_never_ready() {
     impostor.connect(&seed).await.expect_err("the name is taken");
     assert!(impostor.is_refused());
     assert_eq!(impostor.readiness(), Err(chisme::NotReady::Refused));
+    let error = impostor.wait_for_members(1, Duration::ZERO).await.expect_err("it is refused");
+    assert!(error.to_string().contains("the name a@h is taken"), "{error}");
     a.leave().await;
     assert_eq!(a.readiness(), Err(chisme::NotReady::Stopped));
 }
