@@ -16,7 +16,13 @@ ROOT = Path(__file__).resolve().parents[2]
 PAGES = [ROOT / "README.md", ROOT / "crates/chisme-book/src/explanation/benchmarks.md"]
 
 # The README has each system with its defaults. The book also has the tuned systems and the agent.
-MAIN_SYSTEMS = ["chisme", "kinship", "chitchat", "Serf", "Erlang"]
+MAIN_SYSTEMS = {
+    "chisme": "chisme",
+    "kinship": "[kinship](https://github.com/bytevader/kinship) 0.5",
+    "chitchat": "[chitchat](https://github.com/quickwit-oss/chitchat) 0.13",
+    "Serf": "[Serf](https://github.com/hashicorp/serf) 0.8.2 (2019)",
+    "Erlang": "[Erlang/OTP](https://www.erlang.org/doc/system/distributed.html) 25",
+}
 SYSTEMS = [
     *["chisme", "chisme, tuned"],
     *["kinship", "kinship, tuned", "kinship, fast probes"],
@@ -33,9 +39,9 @@ DETECTION_HEADER = (
 DETECTION_CELLS = "{kill} | {stop:timeout} | {hang:timeout} | {loss} | {pause} | {heal} | {sent}"
 
 
-def row(label, cells):
+def row(label, cells, title=None):
     """Builds a row of one label's figures: `Serf` and `{cpu}` give `| Serf | {Serf cpu} |`."""
-    return f"| {label} | " + cells.replace("{", f"{{{label} ") + " |"
+    return f"| {title or label} | " + cells.replace("{", f"{{{label} ") + " |"
 
 
 def capacity(*sizes):
@@ -57,12 +63,6 @@ def callers(cells):
     return [row(f"{event}, {size} instances", cells) for size in [5, 2] for event in events]
 
 
-def callers_summary(size):
-    events = ["rolling restart", "crash", "dead host", "partition", "SIGSTOP", "deadlock"]
-    cells = [f"{{{event}, {size} instances last_failure}}" for event in events]
-    return f"| {size} | " + " | ".join(cells) + " |"
-
-
 def two_digits(number):
     return f"{float(f'{number:.2g}'):,g}"
 
@@ -77,11 +77,6 @@ ROUNDINGS = {"two_digits": two_digits, "timeout": timeout}
 # The lines of each table. `{NAME}` stands for the value of a figure, and `{NAME:ROUNDING}` rounds
 # it. Only the tables are rounded, so that targets are checked against the measured values.
 TABLES = {
-    "callers-summary": [
-        "| Instances | Rolling restart | Crash | Dead host | Partition | Frozen process | Deadlock |",
-        "|---|--:|--:|--:|--:|--:|--:|",
-        *[callers_summary(size) for size in [5, 2]],
-    ],
     "callers": [
         "| Event | Last failed request | In the worst run | Failed requests |",
         "|---|--:|--:|--:|",
@@ -98,7 +93,7 @@ TABLES = {
     "comparison-summary": [
         DETECTION_HEADER,
         "|---|--:|--:|--:|--:|--:|--:|--:|",
-        *[row(system, DETECTION_CELLS) for system in MAIN_SYSTEMS],
+        *[row(system, DETECTION_CELLS, title) for system, title in MAIN_SYSTEMS.items()],
     ],
     "comparison": [
         DETECTION_HEADER + " Idle CPU | Memory: private, resident |",

@@ -3,7 +3,8 @@
 Usage: tutorial.py PAGE...
 
 - A line `$ COMMAND` in a `console` block is run, and must succeed.
-- If output follows it, the command is retried until it prints those lines. `...` matches any text.
+- If output follows it, the command is retried until it prints those lines. `...` matches any text,
+  and the values in `SAMPLES` match their counterparts on this machine.
 - A `rust` block whose first line is `// PATH` is written to that file.
 """
 
@@ -35,10 +36,17 @@ expect() {
 """
 
 
+# Values in the pages' output that differ between machines and runs, and what may replace them.
+SAMPLES = {r"web-410\d": "web-[0-9]+", r"@laptop": "@[^ ]+", r"192\\\.168\\\.1\\\.20": "[^ ]+"}
+
+
 def pattern(line):
     """Returns an extended regex that matches an output line, with any spacing between words."""
     words = [".*" if word == "..." else re.sub(r"([][(){}.*+?^$|\\])", r"\\\1", word) for word in line.split()]
-    return "^" + " +".join(words) + " *$"
+    regex = "^" + " +".join(words) + " *$"
+    for sample, anything in SAMPLES.items():
+        regex = re.sub(sample, anything, regex)
+    return regex
 
 
 def statements(page):

@@ -18,6 +18,7 @@ mod harness {
 #[cfg(unix)]
 mod browser;
 mod fixtures;
+mod guide;
 #[cfg(target_os = "linux")]
 mod linux;
 mod list;

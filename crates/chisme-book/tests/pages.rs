@@ -22,6 +22,22 @@ fn links_lead_to_existing_files_and_headings() {
     assert!(broken.is_empty(), "broken links: {broken:#?}");
 }
 
+/// The end-to-end tests run the example, so this makes them cover the pages too.
+#[test]
+fn front_pages_show_the_same_opening_and_program() {
+    let example = read(Path::new("../chisme/examples/failure_detection.rs"));
+    let (_, program) = example.split_once("\n\n").expect("the program follows its description");
+    let readme = read(Path::new("../../README.md"));
+    let opening = readme.split("\n\n").nth(1).expect("a paragraph follows the title");
+    let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    for page in ["../../README.md", "../chisme/README.md", "../chisme/src/lib.rs"] {
+        let text = words(&read(Path::new(page)).replace("//!", ""));
+        assert!(text.contains(&words(opening)), "{page} has another opening");
+        assert!(text.contains(&words(program)), "{page} has another program");
+    }
+    assert!(read(Path::new("src/tutorials/embed.md")).contains(program));
+}
+
 #[test]
 fn summary_lists_each_page() {
     let summary = Path::new("src/SUMMARY.md");

@@ -1,30 +1,59 @@
-//! Gossip-based cluster membership and service discovery for tokio services.
+//! chisme tells every instance of your service which other instances are up, and notices within
+//! seconds when one of them fails. The instances find each other through DNS and keep each other
+//! informed by gossip, so there is no central server to run. You can embed chisme in a Rust service
+//! as a library, or run it as an agent beside a program in any language.
 //!
-//! Nodes find their first peers through DNS seeds, spread updates and detect failures with SWIM,
-//! and authenticate each datagram with a shared secret, the cookie.
+//! DNS only finds the first contacts. After that, the SWIM protocol detects failures, and gossip
+//! spreads the membership. The nodes share a secret, called the cookie, and authenticate every
+//! datagram with an HMAC that is derived from it.
+//!
+//! This program prints a line whenever another copy of it comes up, fails or leaves. It also needs
+//! the crates `anyhow` and `tokio`, with the feature `full`.
 //!
 //! ```no_run
-//! use chisme::{Cluster, Cookie, Event};
+//! use anyhow::Context;
+//! use chisme::{Cluster, Event};
+//! use std::time::Duration;
 //!
-//! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
-//! let cluster = Cluster::builder("web-1@10.0.0.7")
-//!     .cookie(Cookie::new(&std::env::var("CHISME_COOKIE")?)?)
-//!     .seed("web.default.svc.cluster.local")
-//!     .start()
-//!     .await?;
-//! let mut events = cluster.events();
-//! while let Some(event) = events.next().await {
-//!     match event {
-//!         Event::Snapshot(view) => {
-//!             view.others().for_each(|member| println!("{} is up", member.name));
+//! #[tokio::main]
+//! async fn main() -> anyhow::Result<()> {
+//!     let cookie = std::env::var("CHISME_COOKIE").context("set CHISME_COOKIE")?;
+//!     let cluster = Cluster::builder(format!("web-{}", std::process::id())) // a unique name
+//!         .cookie(cookie.parse()?)
+//!         .seed("127.0.0.1") // the first contact; in production, a DNS name
+//!         .start()
+//!         .await?;
+//!     // Wait until this node is a member. If it is refused, this fails with the reason.
+//!     cluster.wait_for_members(1, Duration::from_secs(10)).await?;
+//!     println!("I am {}", cluster.name());
+//!
+//!     let (shutdown, node) = (chisme::shutdown_signal(), cluster.clone());
+//!     tokio::spawn(async move {
+//!         shutdown.await; // Ctrl-C or SIGTERM
+//!         node.leave().await;
+//!     });
+//!
+//!     let mut events = cluster.events();
+//!     while let Some(event) = events.next().await {
+//!         match event {
+//!             Event::Snapshot(view) => view.others().for_each(|p| println!("{} is up", p.name)),
+//!             Event::Up(peer) => println!("{} is up", peer.name),
+//!             Event::Down(peer) => println!("{} is down", peer.name),
+//!             Event::Left(peer) => println!("{} has left", peer.name),
+//!             _ => {}
 //!         }
-//!         Event::Up(member) => println!("{} is up", member.name),
-//!         Event::Down(member) | Event::Left(member) => println!("{} is gone", member.name),
-//!         _ => {}
 //!     }
+//!     Ok(())
 //! }
-//! # Ok(())
-//! # }
+//! ```
+//!
+//! Run `CHISME_COOKIE=only-for-this-example cargo run` in two terminals, and end the second copy
+//! with `kill -9`. The first copy prints:
+//!
+//! ```text
+//! I am web-4101@laptop
+//! web-4102@laptop is up
+//! web-4102@laptop is down
 //! ```
 //!
 //! # API overview

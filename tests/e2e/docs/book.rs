@@ -1,5 +1,5 @@
-//! Runs the commands of the book's first tutorial and of its HTTP API reference. The tutorials that
-//! need cargo run in `.ci/nightly tutorials`.
+//! Runs the commands of the README, the first tutorial and the HTTP API reference. The tutorials
+//! that need cargo run in `.ci/nightly tutorials`.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,21 +12,36 @@ use crate::harness::{Loopback, Run, Spec, temp_dir};
 const FIRST_TUTORIAL: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../chisme-book/src/tutorials/first-cluster.md");
 
-#[test]
-#[ignore = "needs dig, python3 and port 4747"]
-fn first_tutorial_works() {
-    // The tutorial uses the default port, so keep other tests off it.
+const README: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../README.md");
+
+/// Runs the commands of `page` in an empty folder, and returns the runner's summary.
+#[track_caller]
+fn follow(page: &str) -> String {
+    // The pages use the default port, so keep other tests off it.
     let _ports = default_port();
     let dir = temp_dir();
     let programs = Path::new(CHISME).parent().expect("a folder").display();
     let path = format!("{programs}:{}", std::env::var("PATH").expect("the variable is set"));
     let mut command = Command::new("python3");
     clean(&mut command)
-        .args(["-c", include_str!("../../docs/tutorial.py"), FIRST_TUTORIAL])
+        .args(["-c", include_str!("../../docs/tutorial.py"), page])
         .current_dir(dir.path());
     command.env("PATH", path).env("CHISME_RUNTIME_DIR", dir.path().join("run"));
-    let output = Run::of(&mut command).expect_success();
+    Run::of(&mut command).expect_success()
+}
+
+#[test]
+#[ignore = "needs dig, python3 and port 4747"]
+fn first_tutorial_works() {
+    let output = follow(FIRST_TUTORIAL);
     assert!(output.contains("19 steps"), "{output}");
+}
+
+#[test]
+#[ignore = "needs python3 and port 4747"]
+fn readme_forms_a_cluster_from_dns() {
+    let output = follow(README);
+    assert!(output.contains("5 steps"), "{output}");
 }
 
 #[test]

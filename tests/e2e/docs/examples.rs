@@ -16,10 +16,38 @@ const COOKIE: &str = "a cookie of the tests";
 /// Starts an example that `cargo test --workspace` has built.
 #[track_caller]
 fn example(name: &str, arguments: &[&str]) -> Program {
+    example_with_cookie(name, arguments, COOKIE)
+}
+
+#[track_caller]
+fn example_with_cookie(name: &str, arguments: &[&str], cookie: &str) -> Program {
     let test = std::env::current_exe().expect("a path");
     let file = test.ancestors().nth(2).expect("target/debug").join("examples").join(name);
     assert!(file.exists(), "{} is missing: cargo build --workspace --examples", file.display());
-    Program::start(Command::new(file).args(arguments).env("CHISME_COOKIE", COOKIE))
+    Program::start(Command::new(file).args(arguments).env("CHISME_COOKIE", cookie))
+}
+
+/// The book's tests check that the README has exactly this example's program.
+#[test]
+#[ignore = "needs the built examples and port 4747"]
+fn readme_program_sees_other_copies_join_fail_and_leave() {
+    let _port = default_port();
+    let name_of = |copy: &Program| copy.expect("I am ").replace("I am ", "");
+    let first = example("failure_detection", &[]);
+    let first_name = name_of(&first);
+    for (signal, news) in [(Signal::KILL, "is down"), (Signal::INT, "has left")] {
+        let mut second = example("failure_detection", &[]);
+        let name = name_of(&second);
+        first.expect(&format!("{name} is up"));
+        second.expect(&format!("{first_name} is up"));
+        second.signal(signal);
+        first.expect(&format!("{name} {news}"));
+        second.expect_end();
+    }
+
+    let mut stranger = example_with_cookie("failure_detection", &[], "a mistyped cookie");
+    assert_eq!(stranger.expect_end(), Some(1));
+    stranger.expect("cookie");
 }
 
 #[test]
