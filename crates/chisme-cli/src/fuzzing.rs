@@ -12,21 +12,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
-use crate::agent::answers::Answers;
-use crate::agent::candidacies::Candidacies;
-use crate::agent::catalog::{Catalog, Retention};
+use crate::agent::catalog::Retention;
 use crate::agent::checks::tcp::Dialer;
 use crate::agent::desired::saved::Loaded;
 use crate::agent::desired::state::DesiredState;
-use crate::agent::event_log::EventLog;
-use crate::agent::message_log::MessageLog;
-use crate::agent::metrics::Metrics;
-use crate::agent::refusals::Refusals;
 use crate::agent::registry::files::StateFiles;
 use crate::agent::registry::handle::Registry;
-use crate::agent::reload_handle::ReloadHandle;
-use crate::agent::state::AgentState;
-use crate::agent::topics::Topics;
+use crate::agent::reload::handle::ReloadHandle;
+use crate::agent::{AgentState, Setup};
 pub use crate::dns::fuzzing::NameServer;
 use crate::http::access::Access;
 use crate::http::router::{self, router};
@@ -158,29 +151,20 @@ pub(crate) fn agent_state(cluster: Cluster, dir: &Path, retention: Retention) ->
     let files = StateFiles { in_runtime_dir: dir.join("state"), in_data_dir: None };
     let registry =
         Registry::start(cluster.clone(), DesiredState::default(), files, dialer).expect("a thread");
-    let catalog = Catalog::follow(&cluster, retention);
-    Arc::new(AgentState {
-        dns_ttl: Duration::ZERO,
-        max_members: chisme_proto::DEFAULT_MAX_MEMBERS,
-        topics: Topics::start(cluster.clone(), Arc::clone(&catalog), registry.clone()),
-        answers: Answers::default(),
-        catalog,
-        metrics: Metrics::default(),
-        registry: registry.clone(),
-        candidacies: Candidacies::new(cluster.clone(), registry),
-        event_log: EventLog::new(&cluster),
-        messages: MessageLog::follow(&cluster),
-        cluster,
+    let setup = Setup {
         cluster_name: "default".to_owned(),
         started: Instant::now(),
+        dns_ttl: Duration::ZERO,
+        max_members: chisme_proto::DEFAULT_MAX_MEMBERS,
+        retention,
+        metrics: Default::default(),
         notices: Default::default(),
         origins: Default::default(),
         cookie_file: Arc::default(),
-        cookie_problems: Default::default(),
         reload: ReloadHandle::new(None).0,
         token_file: None,
-        refusals: Arc::new(Refusals::new()),
-    })
+    };
+    AgentState::new(cluster, registry, setup)
 }
 
 fn routers(state: &Arc<AgentState>) -> (axum::Router, axum::Router) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::desired::step::RunTime;
+use crate::agent::desired::step::RunTime;
 
 /// The time to the next deadline is divided by this number to get the step size.
 const STEPS: u32 = 10;

@@ -1,48 +1,124 @@
 //! The state of a running agent. `http` reads and changes it, and `lifecycle` starts it.
-//!
-//! | subject | modules |
-//! |---|---|
-//! | shared state | `state` |
-//! | the status report, with the list of problems | `report`, `problems`, `origins` |
-//! | this node's tags, services and health checks, without I/O | `desired` |
-//! | publishing and saving that state, and running checks | `registry`, `checks` |
-//! | timeouts that exclude freezes | `clock` |
-//! | configuration reload | `reload`, `reload_handle` |
-//! | seeds from files and commands | `seed_sources`, `seed_command`, `shell` |
-//! | the service catalog for DNS and the API | `catalog` |
-//! | its changes, and the answers that queries share | `topics`, `answers` |
-//! | leader election for client programs | `candidacies` |
-//! | key rotation through cookie files | `cookies`, `cookie_watcher` |
-//! | the tokens that allow writes | `token_file` |
-//! | event and message streams | `event_log`, `member_diff`, `message_log`, `replay_log` |
-//! | monitoring | `notices`, `refusals`, `redaction`, `metrics`, `gauges` |
 
-pub(crate) mod answers;
-pub(crate) mod candidacies;
-pub(crate) mod catalog;
-pub(crate) mod checks;
-pub(crate) mod clock;
-pub(crate) mod cookie_watcher;
-pub(crate) mod cookies;
-pub(crate) mod desired;
-pub(crate) mod event_log;
-pub(crate) mod gauges;
-mod member_diff;
-pub(crate) mod message_log;
-pub(crate) mod metrics;
-pub(crate) mod notices;
-pub(crate) mod origins;
-mod problems;
-pub(crate) mod redaction;
-pub(crate) mod refusals;
-pub(crate) mod registry;
-pub(crate) mod reload;
-pub(crate) mod reload_handle;
-mod replay_log;
-mod report;
-mod seed_command;
-pub(crate) mod seed_sources;
-mod shell;
-pub(crate) mod state;
-pub(crate) mod token_file;
-pub(crate) mod topics;
+pub(crate) mod candidacies; // leader election for client programs
+pub(crate) mod catalog; // the cluster's services, as DNS and the API serve them
+pub(crate) mod checks; // runs health checks
+pub(crate) mod clock; // timeouts that exclude freezes
+pub(crate) mod cookies; // key rotation through cookie files
+pub(crate) mod desired; // this node's tags, services and health checks, without I/O
+pub(crate) mod registry; // owns that state, and publishes and saves it
+pub(crate) mod reload; // applies a changed configuration
+pub(crate) mod seeds; // seeds from files and commands
+mod shell; // runs the commands of checks and seeds
+pub(crate) mod status; // the report, problems, notices and metrics
+pub(crate) mod streams; // the logs of events and messages that clients follow
+pub(crate) mod token_file; // the tokens that allow writes
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use chisme::Cluster;
+use parking_lot::Mutex;
+
+use self::candidacies::Candidacies;
+use self::catalog::answers::Answers;
+use self::catalog::versions::Versions;
+use self::catalog::{Catalog, Retention};
+use self::cookies::origins::Origins;
+use self::registry::handle::Registry;
+use self::reload::handle::ReloadHandle;
+use self::status::metrics::Metrics;
+use self::status::notices::Notices;
+use self::status::refusals::Refusals;
+use self::streams::event_log::EventLog;
+use self::streams::message_log::MessageLog;
+use self::token_file::TokenFile;
+use crate::config::cookie::save::CookieFile;
+
+/// State shared between the components of a running agent.
+pub(crate) struct AgentState {
+    pub(crate) cluster: Cluster,
+    pub(crate) cluster_name: String,
+    pub(crate) started: Instant,
+    /// The `--dns-ttl` setting.
+    pub(crate) dns_ttl: Duration,
+    /// The `--max-members` setting.
+    pub(crate) max_members: usize,
+    /// The cluster's services, as served by DNS and the API.
+    pub(crate) catalog: Arc<Catalog>,
+    /// When the parts of the catalog have changed, for blocking queries.
+    pub(crate) versions: Versions,
+    /// The answers that equal queries share.
+    pub(crate) answers: Answers,
+    pub(crate) metrics: Metrics,
+    /// The local node's tags, services and health checks.
+    pub(crate) registry: Registry,
+    /// Leader election candidacies held on behalf of client programs.
+    pub(crate) candidacies: Candidacies,
+    pub(crate) event_log: Arc<EventLog>,
+    /// Recently received pub/sub messages.
+    pub(crate) messages: Arc<MessageLog>,
+    /// Operator notices for the status report.
+    pub(crate) notices: Mutex<Notices>,
+    /// Where the cookie and seed settings came from. Updated on reload.
+    pub(crate) origins: Mutex<Origins>,
+    /// The file to which a rotated cookie is saved.
+    pub(crate) cookie_file: Arc<Mutex<CookieFile>>,
+    /// Current problems with the cookie files, for the status report.
+    pub(crate) cookie_problems: Mutex<Vec<String>>,
+    pub(crate) reload: ReloadHandle,
+    /// The `--http-token-file`, if configured.
+    pub(crate) token_file: Option<TokenFile>,
+    /// Recently refused API requests and DNS queries.
+    pub(crate) refusals: Arc<Refusals>,
+}
+
+/// What start-up has configured or found out. [`AgentState::new`] builds the rest from the node.
+pub(crate) struct Setup {
+    pub(crate) cluster_name: String,
+    pub(crate) started: Instant,
+    pub(crate) dns_ttl: Duration,
+    pub(crate) max_members: usize,
+    pub(crate) retention: Retention,
+    pub(crate) metrics: Metrics,
+    pub(crate) notices: Notices,
+    pub(crate) origins: Origins,
+    pub(crate) cookie_file: Arc<Mutex<CookieFile>>,
+    pub(crate) reload: ReloadHandle,
+    pub(crate) token_file: Option<TokenFile>,
+}
+
+impl AgentState {
+    /// Builds the state around a running node, and starts the tasks that keep it up to date.
+    pub(crate) fn new(cluster: Cluster, registry: Registry, setup: Setup) -> Arc<Self> {
+        let catalog = Catalog::follow(&cluster, setup.retention);
+        Arc::new(Self {
+            cluster_name: setup.cluster_name,
+            started: setup.started,
+            dns_ttl: setup.dns_ttl,
+            max_members: setup.max_members,
+            versions: Versions::start(cluster.clone(), Arc::clone(&catalog), registry.clone()),
+            catalog,
+            answers: Answers::default(),
+            metrics: setup.metrics,
+            candidacies: Candidacies::new(cluster.clone(), registry.clone()),
+            registry,
+            event_log: EventLog::new(&cluster),
+            messages: MessageLog::follow(&cluster),
+            notices: Mutex::new(setup.notices),
+            origins: Mutex::new(setup.origins),
+            cookie_file: setup.cookie_file,
+            cookie_problems: Mutex::default(),
+            reload: setup.reload,
+            token_file: setup.token_file,
+            refusals: Arc::new(Refusals::new()),
+            cluster,
+        })
+    }
+
+    /// Leaves the cluster gracefully. From now on, changes to tags and services are refused.
+    pub(crate) async fn leave(&self) {
+        self.registry.leave().await;
+        self.candidacies.close_and_leave().await;
+    }
+}

@@ -65,11 +65,11 @@ pub(crate) struct ServiceSpec {
     pub(crate) checks: Vec<CheckPlan>,
 }
 
-pub(crate) const fn running() -> ServiceStatus {
+const fn running() -> ServiceStatus {
     ServiceStatus::Running
 }
 
-pub(crate) const fn one() -> u16 {
+const fn one() -> u16 {
     1
 }
 

@@ -5,18 +5,17 @@ use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use chisme::{Encryption, ServiceStatus};
+use chisme::Encryption;
 use chisme_terminal::{UsageError, io_message};
 use clap::{Arg, ArgAction};
 use serde::Deserialize;
+use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::cookie::read::check_private;
 use super::flags;
 use super::flags::values::listed_pair;
-use crate::api::formats::as_text;
-use crate::api::health_check::CheckPlan;
-use crate::api::services::{one, running};
+use crate::api::services::ServiceSpec;
 
 /// The maximum size of the file in bytes.
 const MAX_CONFIG_BYTES: u64 = 4 * chisme::MAX_RECORD_BYTES as u64;
@@ -30,7 +29,8 @@ pub(crate) struct ConfigFile {
     /// Maps each setting's key to its values, written as they would be on the command line.
     pub(crate) settings: BTreeMap<String, Vec<String>>,
     pub(crate) tags: BTreeMap<String, String>,
-    pub(crate) services: Vec<ServiceTable>,
+    /// The `[[service]]` entries, each with its instance ID.
+    pub(crate) services: Vec<(String, ServiceSpec)>,
     /// Whether the file ends with a newline. Used to detect truncation on reload.
     pub(super) ends_line: bool,
 }
@@ -41,37 +41,7 @@ struct Tables {
     #[serde(default)]
     tags: BTreeMap<String, String>,
     #[serde(default)]
-    service: Vec<ServiceTable>,
-}
-
-/// A `[[service]]` entry, which the agent registers at startup or on reload.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ServiceTable {
-    pub(crate) name: String,
-    pub(crate) id: Option<String>,
-    #[serde(default)]
-    pub(crate) address: String,
-    #[serde(default)]
-    pub(crate) tags: Vec<String>,
-    pub(crate) port: u16,
-    #[serde(default)]
-    pub(crate) version: String,
-    #[serde(default = "running", with = "as_text")]
-    pub(crate) status: ServiceStatus,
-    #[serde(default = "one")]
-    pub(crate) weight: u16,
-    #[serde(default)]
-    pub(crate) metadata: BTreeMap<String, String>,
-    pub(crate) check: Option<CheckPlan>,
-    #[serde(default)]
-    pub(crate) checks: Vec<CheckPlan>,
-}
-
-impl ServiceTable {
-    pub(super) fn id(&self) -> &String {
-        self.id.as_ref().unwrap_or(&self.name)
-    }
+    service: Vec<Spanned<ServiceSpec>>,
 }
 
 impl ConfigFile {
@@ -144,14 +114,32 @@ impl ConfigFile {
         if tags.contains_key("cookie") {
             return Err(format!("`cookie` would be published to all clients: {MOVE_SETTING}"));
         }
-        Ok(Self {
-            path: PathBuf::new(),
-            settings,
-            tags,
-            services: tables.service,
-            ends_line: text.ends_with('\n'),
-        })
+        let mut services = Vec::new();
+        for entry in tables.service {
+            let line = line_at(text, entry.span().start);
+            let service = service(entry.into_inner());
+            services.push(service.map_err(|problem| format!("line {line}: {problem}"))?);
+        }
+        Ok(Self { path: PathBuf::new(), settings, tags, services, ends_line: text.ends_with('\n') })
     }
+}
+
+/// Checks where a `[[service]]` entry differs from a request to the API, and returns it with its
+/// instance ID.
+fn service(mut spec: ServiceSpec) -> Result<(String, ServiceSpec), &'static str> {
+    let name = spec.name.as_ref().ok_or("missing field `name`")?;
+    if spec.ttl.is_some() {
+        return Err(
+            "a service in a file stays registered, so it has no `ttl`: use a check instead",
+        );
+    }
+    let id = spec.id.as_ref().unwrap_or(name).clone();
+    // Merge `check` into `checks`, so that moving a check between the two keys does not count as a
+    // change to the service.
+    if let Some(check) = spec.check.take() {
+        spec.checks.insert(0, check);
+    }
+    Ok((id, spec))
 }
 
 /// Converts a TOML value into the equivalent command-line values for `setting`.

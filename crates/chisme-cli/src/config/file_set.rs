@@ -99,7 +99,7 @@ fn check_no_overlap(files: &[ConfigFile]) -> Result<(), UsageError> {
     for file in files {
         let settings = file.settings.keys().map(|key| format!("`{key}`"));
         let tags = file.tags.keys().map(|key| format!("the tag `{key}`"));
-        let services = file.services.iter().map(|table| format!("the service ID `{}`", table.id()));
+        let services = file.services.iter().map(|(id, _)| format!("the service ID `{id}`"));
         for entry in settings.chain(tags).chain(services) {
             if let Some(other) = seen.insert(entry.clone(), &file.path)
                 && *other != file.path

@@ -47,7 +47,7 @@ pub(crate) fn foreign_addresses(settings: &Settings) -> Vec<String> {
 }
 
 fn misplaced(file: &ConfigFile, settings: &Settings) -> Vec<String> {
-    let metadata = file.services.iter().flat_map(|service| service.metadata.keys());
+    let metadata = file.services.iter().flat_map(|(_, service)| service.metadata.keys());
     let mut warnings = Vec::new();
     for key in file.tags.keys().chain(metadata) {
         // These are plausible tags, so trust a user who has also set the setting itself.

@@ -12,7 +12,7 @@ use super::query::Transport;
 use super::responder::Responder;
 use super::response;
 use crate::agent::catalog::Listing;
-use crate::agent::refusals::Refusals;
+use crate::agent::status::refusals::Refusals;
 use crate::config::dns_domain::Domain;
 use crate::listener::source::Source;
 

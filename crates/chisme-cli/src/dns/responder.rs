@@ -14,7 +14,7 @@ use super::query::{self, Transport};
 use super::response;
 use super::zone::{self, Answer, Zone};
 use crate::agent::catalog::{Listing, lacks_records};
-use crate::agent::refusals::{Reason, Refusals};
+use crate::agent::status::refusals::{Reason, Refusals};
 use crate::config::dns_domain::Domain;
 use crate::listener::source::Source;
 

@@ -22,7 +22,7 @@ use super::rate_limit::RateLimit;
 use super::responder::{Reply, Responder};
 use super::response;
 use crate::agent::catalog::Catalog;
-use crate::agent::refusals::Refusals;
+use crate::agent::status::refusals::Refusals;
 use crate::config::dns_domain::Domain;
 use crate::config::host_address::bind_error;
 use crate::config::settings::Settings;

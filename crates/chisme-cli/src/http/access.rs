@@ -19,8 +19,8 @@ use percent_encoding::percent_decode_str;
 
 use super::errors::problem;
 use super::server::Connection;
-use crate::agent::refusals::Reason;
-use crate::agent::state::AgentState;
+use crate::agent::AgentState;
+use crate::agent::status::refusals::Reason;
 use crate::agent::token_file::TokenFile;
 use crate::config::tokens::Tokens;
 

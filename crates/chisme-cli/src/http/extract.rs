@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 
 use super::access::Access;
 use super::errors::problem;
-use crate::agent::state::AgentState;
+use crate::agent::AgentState;
 
 /// The state that all handlers of a listener share.
 #[derive(Clone)]

@@ -11,7 +11,7 @@ use chisme::{Cluster, Snapshot};
 use serde::Serialize;
 
 use super::response_memory::ResponseMemory;
-use crate::agent::answers::Parts;
+use crate::agent::catalog::answers::Parts;
 
 /// A JSON body that is rendered on demand.
 pub(super) struct LazyJson {

@@ -9,8 +9,8 @@ use axum::response::Response;
 use super::consul::unsupported;
 use super::extract::HandlerState;
 use super::server::Connection;
-use crate::agent::redaction::without_values;
-use crate::agent::refusals::Reason;
+use crate::agent::status::redaction::without_values;
+use crate::agent::status::refusals::Reason;
 use crate::api::status::Problem;
 
 const UNKNOWN_ROUTE: &str = "to an unknown path";

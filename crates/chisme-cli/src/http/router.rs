@@ -16,7 +16,7 @@ use super::prometheus_sd;
 use super::refusal_log::record_refusal;
 use super::request_limits::limit_request;
 use super::thread_selection::schedule;
-use crate::agent::state::AgentState;
+use crate::agent::AgentState;
 
 /// The API's OpenAPI 3.1 document.
 pub(crate) const OPENAPI: &str = include_str!("openapi.json");

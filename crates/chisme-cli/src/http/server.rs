@@ -20,7 +20,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_io_timeout::TimeoutWriter;
 
-use crate::agent::refusals::{Reason, Refusals};
+use crate::agent::status::refusals::{Reason, Refusals};
 use crate::config::host_address::bind_error;
 use crate::config::settings::Settings;
 use crate::listener::clients::{Client, Clients};

@@ -130,7 +130,7 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
-    use crate::agent::refusals::Refusals;
+    use crate::agent::status::refusals::Refusals;
     use crate::http::server::Server;
     use crate::listener::socket;
     use crate::process::panics::tests::expect_survival;

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use chisme::Events;
 
-use crate::agent::state::AgentState;
+use crate::agent::AgentState;
 use crate::api::events::EventLine;
 use crate::logging::log_writer::LogWriter;
 

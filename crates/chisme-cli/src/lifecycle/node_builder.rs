@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::peer_marker::PeerMarker;
-use crate::agent::seed_sources::SeedSources;
+use crate::agent::seeds::sources::SeedSources;
 use crate::config::cookie::in_use::Cookies;
 use crate::config::cookie::save::CookieFile;
 use crate::config::host_address::bind_error;

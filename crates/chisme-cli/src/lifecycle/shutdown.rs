@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use chisme::{NodeName, StopReason};
 
+use crate::agent::AgentState;
 use crate::agent::reload;
-use crate::agent::reload_handle::ReloadRequests;
-use crate::agent::state::AgentState;
+use crate::agent::reload::handle::ReloadRequests;
 use crate::process::signals::{SignalRequest, Signals};
 use crate::process::systemd;
 

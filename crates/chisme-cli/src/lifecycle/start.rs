@@ -10,7 +10,6 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::Context;
 use chisme::Cluster;
 use chisme::internal::Resolver;
-use parking_lot::Mutex;
 use tokio::net::UnixListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -23,28 +22,22 @@ use super::peer_marker::PeerMarker;
 use super::shutdown::{Ended, exit_code, leave_when_stdin_closes, until_stopped};
 use super::siblings::Siblings;
 use super::{address_changes, dir_watcher, status_line};
-use crate::agent::answers::Answers;
-use crate::agent::candidacies::Candidacies;
-use crate::agent::catalog::{Catalog, Retention};
+use crate::agent::catalog::Retention;
 use crate::agent::checks::tcp::Dialer;
-use crate::agent::cookie_watcher::CookieWatcher;
 use crate::agent::cookies::file_versions::FileVersions;
+use crate::agent::cookies::origins::Origins;
 use crate::agent::cookies::state::CookieState;
-use crate::agent::event_log::EventLog;
-use crate::agent::message_log::MessageLog;
-use crate::agent::metrics::Metrics;
-use crate::agent::notices::Notices;
-use crate::agent::origins::Origins;
-use crate::agent::refusals::Refusals;
+use crate::agent::cookies::watcher::CookieWatcher;
 use crate::agent::registry::files::StateFiles;
 use crate::agent::registry::handle::Registry;
 use crate::agent::registry::restore::{configuration, restore};
 use crate::agent::reload;
-use crate::agent::reload_handle::ReloadHandle;
-use crate::agent::seed_sources::SeedSources;
-use crate::agent::state::AgentState;
+use crate::agent::reload::handle::ReloadHandle;
+use crate::agent::seeds::sources::SeedSources;
+use crate::agent::status::metrics::Metrics;
+use crate::agent::status::notices::Notices;
 use crate::agent::token_file::TokenFile;
-use crate::agent::topics::Topics;
+use crate::agent::{AgentState, Setup};
 use crate::config::advertised::Advertised;
 use crate::config::cookie::in_use::Cookies;
 use crate::config::flags::EventFormat;
@@ -112,6 +105,7 @@ async fn run_node(
     let configuration = configuration(&settings)?;
     let cookie_state = CookieState::new(cookies.primary.clone(), cookies.accepted.clone());
     cookie_state.log_origins();
+    let token_file = open_token_file(&settings).await;
     let http = bind_http(&settings)?;
     let dns = dns::Server::bind(&settings).await?;
     let runtime_dir = settings.args.runtime_dir.clone();
@@ -148,30 +142,21 @@ async fn run_node(
     let node = node_file(&settings, &cluster);
     claim.publish(node.clone())?;
     let origins = Origins::of(&settings, &cookie_state, &cluster, &BTreeMap::new()).await;
-    let catalog = Catalog::follow(&cluster, retention(&settings));
     let (reload, reload_requests) = ReloadHandle::new(restored.configuration_error);
-    let state = Arc::new(AgentState {
-        dns_ttl: settings.args.dns_ttl,
-        max_members: settings.args.max_members.unwrap_or(chisme_proto::DEFAULT_MAX_MEMBERS),
-        topics: Topics::start(cluster.clone(), Arc::clone(&catalog), registry.clone()),
-        answers: Answers::default(),
-        catalog,
-        metrics,
-        registry: registry.clone(),
-        candidacies: Candidacies::new(cluster.clone(), registry.clone()),
-        event_log: EventLog::new(&cluster),
-        messages: MessageLog::follow(&cluster),
-        cluster,
+    let setup = Setup {
         cluster_name,
         started,
-        notices: Mutex::new(Notices::not_restored(restored.notices, SystemTime::now())),
-        origins: Mutex::new(origins),
+        dns_ttl: settings.args.dns_ttl,
+        max_members: settings.args.max_members.unwrap_or(chisme_proto::DEFAULT_MAX_MEMBERS),
+        retention: retention(&settings),
+        metrics,
+        notices: Notices::not_restored(restored.notices, SystemTime::now()),
+        origins,
         cookie_file: Arc::clone(&cookies.file),
-        cookie_problems: Mutex::default(),
         reload,
-        token_file: open_token_file(&settings).await,
-        refusals: Arc::new(Refusals::new()),
-    });
+        token_file,
+    };
+    let state = AgentState::new(cluster, registry.clone(), setup);
     report_ready(&state, stdout.as_ref());
     let record_events = tokio::spawn(record_events(events, Arc::clone(&state), stdout));
     follow_advertised(&settings, &state.cluster, resolver.clone());

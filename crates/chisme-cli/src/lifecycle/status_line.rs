@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::time::timeout;
 
-use crate::agent::state::AgentState;
+use crate::agent::AgentState;
 use crate::api::status::StatusReport;
 use crate::process::systemd;
 

@@ -2,12 +2,9 @@
 //!
 //! Only a client's report that its program has stopped releases a term. If the connection closes or
 //! the agent exits, the program may still work, so the term runs out by itself.
-//!
-//! - `session` answers the actions on one connection.
-//! - `health` decides whether a host and its service may lead.
 
-mod health;
-mod session;
+mod health; // decides whether a host and its service may lead
+mod session; // answers the actions on one connection
 
 use std::io;
 use std::os::unix::net::UnixStream;

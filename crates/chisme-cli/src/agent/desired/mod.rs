@@ -3,28 +3,16 @@
 //! This module performs no I/O and reads no clock. Input from the configuration file and both HTTP
 //! APIs is parsed into a [`Change`](change::Change). The record and the state file are derived from
 //! the state, and the record is never read back. `registry` owns the state and performs the I/O.
-//!
-//! | file | subject |
-//! |---|---|
-//! | `state` | the state machine, its inputs and its next deadline |
-//! | `change` | client requests, and the reasons for refusing them |
-//! | `edit` | what each change does |
-//! | `service` | one service and the programs that have registered it |
-//! | `check` | one health check and its last result |
-//! | `step` | the time and the revision of an input |
-//! | `record` | the status of each service, and the record to publish |
-//! | `transitions` | the status changes between two states, with their causes |
-//! | `saved` | the state file format, and recovery from corruption |
 
-pub(crate) mod change;
-pub(crate) mod check;
-pub(crate) mod check_changes;
-mod edit;
-pub(crate) mod record;
-pub(crate) mod saved;
-pub(crate) mod service;
-pub(crate) mod state;
-pub(crate) mod step;
+pub(crate) mod change; // client requests, and the reasons for refusing them
+pub(crate) mod check; // one health check and its last result
+pub(crate) mod check_changes; // which checks differ between two states
+mod edit; // what each change does
+pub(crate) mod record; // the status of each service, and the record to publish
+pub(crate) mod saved; // the state file format, and recovery from corruption
+pub(crate) mod service; // one service, and the programs that have registered it
+pub(crate) mod state; // the state machine, its inputs and its next deadline
+pub(crate) mod step; // the time and the revision of an input
 #[cfg(test)]
 mod tests;
-pub(crate) mod transitions;
+pub(crate) mod transitions; // the status changes between two states, with their causes

@@ -24,7 +24,7 @@ use crate::logging;
 /// and `chisme check` output are all derived from the field.
 ///
 /// To make a setting reloadable, add its key to [`RELOADABLE_SETTINGS`] and apply it in
-/// `agent/reload.rs`. Mark secrets with `hide_env_values`, so that `chisme check` hides them and
+/// `agent/reload`. Mark secrets with `hide_env_values`, so that `chisme check` hides them and
 /// child processes do not inherit them.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct AgentArgs {

@@ -6,7 +6,6 @@ use chisme_proto::Record;
 use chisme_terminal::UsageError;
 
 use crate::api::services::ServiceSpec;
-use crate::config::file::ServiceTable;
 use crate::config::file_set::FileSet;
 use crate::process::home_dir::tilde;
 
@@ -20,14 +19,12 @@ pub(super) fn services(config: &FileSet) -> Result<BTreeMap<String, ServiceSpec>
         record
             .check()
             .map_err(|problem| UsageError::new(format!("`tags` in {path}: {problem}")))?;
-        for table in &file.services {
-            let id = table.id();
+        for (id, spec) in &file.services {
             if services.contains_key(id) {
                 return Err(UsageError::new(format!(
                     "`service` in {path}: {id:?} is defined twice: give each instance an `id`"
                 )));
             }
-            let spec = spec(table);
             record = record.with_service(spec.service(id));
             record
                 .check()
@@ -37,29 +34,10 @@ pub(super) fn services(config: &FileSet) -> Result<BTreeMap<String, ServiceSpec>
                     UsageError::new(format!("`service` {id:?} in {path}: {problem}"))
                 })?;
             }
-            services.insert(id.clone(), spec);
+            services.insert(id.clone(), spec.clone());
         }
     }
     Ok(services)
-}
-
-fn spec(table: &ServiceTable) -> ServiceSpec {
-    ServiceSpec {
-        name: Some(table.name.clone()),
-        id: table.id.clone(),
-        address: table.address.clone(),
-        tags: table.tags.clone(),
-        port: table.port,
-        version: table.version.clone(),
-        status: table.status,
-        weight: table.weight,
-        metadata: table.metadata.clone(),
-        ttl: None,
-        // Merge `check` into `checks`, so that moving a check between the two keys does not count
-        // as a change to the service.
-        check: None,
-        checks: table.check.iter().chain(&table.checks).cloned().collect(),
-    }
 }
 
 #[cfg(test)]
@@ -108,6 +86,8 @@ mod tests {
             ),
             ("[[service]]\nname = 'b'\nport = 1\n[[service]]\nname = 'b'\nport = 2\n", "twice"),
             ("[[service]]\nname = 'b'\n", "missing field `port`"),
+            ("\n[[service]]\nport = 1\n", "line 2: missing field `name`"),
+            ("[[service]]\nname = 'b'\nport = 1\nttl = '5s'\n", "has no `ttl`"),
             ("[[service]]\nname = 'b'\nport = 1\nprot = 2\n", "`prot`"),
             (
                 "[[service]]\nname = 'b'\nport = 1\nchecks = [{ target = 'port', method = 'PUT' }]\n",

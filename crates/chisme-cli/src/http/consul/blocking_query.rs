@@ -5,7 +5,7 @@
 //! no per-client state. The high bits are the time, because some clients ignore a response whose
 //! index has not increased.
 //!
-//! Equal queries share the hash and the bytes of their response: see `agent::answers`.
+//! Equal queries share the hash and the bytes of their response: see `agent::catalog::answers`.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use axum::response::{IntoResponse, Response};
 use tokio::time::{Instant, timeout_at};
 
 use super::parameters::ConsulQuery;
-use crate::agent::answers::Answer;
+use crate::agent::AgentState;
+use crate::agent::catalog::answers::Answer;
+use crate::agent::catalog::versions::{Scope, View};
 use crate::agent::catalog::{Listing, Unavailable};
-use crate::agent::state::AgentState;
-use crate::agent::topics::{Topic, View};
 use crate::http::access::Reader;
 use crate::http::extract::HandlerState;
 use crate::http::json_list::LazyJson;
@@ -59,23 +59,23 @@ impl BlockingQuery {
     /// Responds once the response differs from the one that the client has, or `wait` has elapsed.
     ///
     /// `hash` must use [`index_of`] to hash everything that `body` shows. Both may read only
-    /// `topic`, and depend on nothing in the request but its path, its filters and its reader.
+    /// `scope`, and depend on nothing in the request but its path, its filters and its reader.
     pub(super) async fn respond(
         &self,
-        topic: Topic,
+        scope: Scope,
         hash: impl Fn(&View) -> u64,
         body: impl Fn(&View) -> LazyJson,
     ) -> Result<Response, Unavailable> {
         let Self { agent, query, key, .. } = self;
         let deadline = Instant::now() + query.wait;
         let watched = match query.near.as_deref() {
-            None | Some("_agent") => &topic,
+            None | Some("_agent") => &scope,
             // The order also depends on the tags of the named node.
-            Some(_) => &Topic::Members,
+            Some(_) => &Scope::Members,
         };
         loop {
-            let (view, version) = agent.topics.current(watched)?;
-            check_usable(view.listing.clone(), query, &topic)?;
+            let (view, version) = agent.versions.current(watched)?;
+            check_usable(view.listing.clone(), query, &scope)?;
             let answer = agent.answers.get(key, &version, || hash(&view));
             let index = next_index(query.known, answer.hash);
             if query.known != Some(index) || Instant::now() >= deadline {
@@ -83,7 +83,7 @@ impl BlockingQuery {
             }
             // Waiting requests must not keep old snapshots and answers in memory.
             drop((view, answer));
-            _ = timeout_at(deadline, agent.topics.changed(version)).await;
+            _ = timeout_at(deadline, agent.versions.changed(version)).await;
         }
     }
 
@@ -122,8 +122,8 @@ fn next_index(known: Option<u64>, hash: u64) -> u64 {
 }
 
 /// Fails if a client could mistake an unknown result for an empty one.
-fn check_usable(listing: Listing, query: &ConsulQuery, topic: &Topic) -> Result<(), Unavailable> {
-    let Topic::Service(name) = topic else { return listing.complete().map(drop) };
+fn check_usable(listing: Listing, query: &ConsulQuery, scope: &Scope) -> Result<(), Unavailable> {
+    let Scope::Service(name) = scope else { return listing.complete().map(drop) };
     listing.check_known(name)?;
     if listing.is_complete || query.select(&listing.snapshot, Some(name)).is_empty() {
         return listing.complete().map(drop);

@@ -13,7 +13,7 @@ use super::blocking_query::{BlockingQuery, index_of};
 use super::parameters::{ConsulQuery, nodes_named};
 use super::rows::{CatalogRow, NodeRow, ServiceRow};
 use crate::agent::catalog;
-use crate::agent::topics::{Topic, View};
+use crate::agent::catalog::versions::{Scope, View};
 use crate::api::service_tags::tags;
 use crate::http::extract::HandlerState;
 use crate::http::json_list::LazyJson;
@@ -31,7 +31,7 @@ type Reply = Result<Response, catalog::Unavailable>;
 pub(crate) async fn service_names(request: BlockingQuery) -> Reply {
     let query = &request.query;
     let response = request.respond(
-        Topic::Services,
+        Scope::Services,
         |view| index_of(&tags_by_service(view.snapshot(), query)),
         |view| LazyJson::value(&tags_by_service(view.snapshot(), query)),
     );
@@ -46,7 +46,7 @@ pub(crate) async fn service_names(request: BlockingQuery) -> Reply {
 ))]
 pub(crate) async fn service_instances(Path(name): Path<String>, request: BlockingQuery) -> Reply {
     let response = request.respond(
-        Topic::service(&name),
+        Scope::service(&name),
         |view| index_of(&request.query.select(view.snapshot(), Some(&name))),
         |view| instance_rows(view, &request, &name),
     );
@@ -68,7 +68,7 @@ pub(crate) async fn datacenters(State(shared): State<HandlerState>) -> Json<[Str
 
 pub(crate) async fn nodes(request: BlockingQuery) -> Reply {
     let response = request.respond(
-        Topic::Members,
+        Scope::Members,
         |view| nodes_index(view.snapshot(), &request.query),
         |view| node_rows(view, &request),
     );
@@ -108,7 +108,7 @@ fn node_positions(snapshot: &Snapshot, query: &ConsulQuery) -> Vec<usize> {
 pub(crate) async fn node(Path(name): Path<String>, request: BlockingQuery) -> Reply {
     let cluster_name = &request.agent.cluster_name;
     let response = request.respond(
-        Topic::Members,
+        Scope::Members,
         |view| index_of(&node_with_services(view.snapshot(), &name, cluster_name)),
         |view| LazyJson::value(&node_with_services(view.snapshot(), &name, cluster_name)),
     );

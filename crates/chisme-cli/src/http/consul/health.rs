@@ -15,7 +15,7 @@ use super::check_status::CheckStatus;
 use super::parameters::{ConsulQuery, nodes_named};
 use super::rows::{CheckRow, HealthRow, instance_health, serf_health};
 use crate::agent::catalog;
-use crate::agent::topics::{Topic, View};
+use crate::agent::catalog::versions::{Scope, View};
 use crate::http::errors::problem;
 use crate::http::json_list::LazyJson;
 #[cfg(test)]
@@ -60,7 +60,7 @@ enum CheckKey {
 ))]
 pub(crate) async fn service(Path(name): Path<String>, request: BlockingQuery) -> Reply {
     let response = request.respond(
-        Topic::service(&name),
+        Scope::service(&name),
         |view| service_index(view, &request, &name),
         |view| service_rows(view, &request, &name),
     );
@@ -130,7 +130,7 @@ pub(crate) async fn node(Path(name): Path<String>, request: BlockingQuery) -> Re
 
 async fn list_checks(request: &BlockingQuery, selection: Selection) -> Reply {
     let response = request.respond(
-        selection.service.as_deref().map_or(Topic::Members, Topic::service),
+        selection.service.as_deref().map_or(Scope::Members, Scope::service),
         |view| selection.apply(view, request).index(view),
         |view| selection.apply(view, request).rows(view),
     );

@@ -1,6 +1,6 @@
 //! A blocking query wakes whenever its answer differs, and a shared answer equals a fresh one.
 //!
-//! The index and the topics both compare lists of fields that are kept by hand. So these tests
+//! The index and the scopes both compare lists of fields that are kept by hand. So these tests
 //! follow every endpoint as a client does, change a simulated cluster, and compare what each client
 //! gets with the answer of an API that shares nothing.
 
@@ -24,10 +24,10 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tower::ServiceExt;
 
-use crate::agent::answers::Answers;
+use crate::agent::AgentState;
 use crate::agent::catalog::Retention;
-use crate::agent::state::AgentState;
-use crate::agent::topics::{DEBOUNCE_INTERVAL, Topic, Topics};
+use crate::agent::catalog::answers::Answers;
+use crate::agent::catalog::versions::{DEBOUNCE_INTERVAL, Scope, Versions};
 use crate::fuzzing::{agent_state, paths};
 use crate::http::access::{Access, Reader};
 use crate::http::extract::HandlerState;
@@ -71,7 +71,7 @@ impl Lab {
         std::fs::create_dir(&other_dir).expect("create the directory");
         let other = Arc::into_inner(agent_state(cluster.clone(), &other_dir, RETENTION));
         let unshared = Arc::new(AgentState {
-            topics: Topics::start(cluster, Arc::clone(&agent.catalog), agent.registry.clone()),
+            versions: Versions::start(cluster, Arc::clone(&agent.catalog), agent.registry.clone()),
             answers: Answers::with_budget(0),
             ..other.expect("the state is new")
         });
@@ -296,16 +296,16 @@ async fn local_check_changes_only_the_topic_of_its_service() {
         let check = json!({ "TTL": "1h", "Status": "passing" });
         lab.put("/v1/agent/service/register", &json!({ "Name": name, "Check": check })).await;
     }
-    let topics = [Topic::service("web"), Topic::service("db"), Topic::Services, Topic::Members];
+    let scopes = [Scope::service("web"), Scope::service("db"), Scope::Services, Scope::Members];
     for (path, expected) in [
         ("pass/service:db?note=one", [false, true, false, true]),
         ("pass/service:db?note=one", [false, false, false, false]),
         ("fail/service:web", [true, false, true, true]),
     ] {
-        let version = |topic| lab.agent.topics.current(topic).expect("the agent is ready").1;
-        let before = topics.each_ref().map(version);
+        let version = |scope| lab.agent.versions.current(scope).expect("the agent is ready").1;
+        let before = scopes.each_ref().map(version);
         lab.put(&format!("/v1/agent/check/{path}"), &Value::Null).await;
-        version(&Topic::Members);
+        version(&Scope::Members);
         assert_eq!(before.map(|version| version.has_ended()), expected, "{path}");
     }
 }

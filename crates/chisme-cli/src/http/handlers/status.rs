@@ -9,7 +9,7 @@ use chisme::{Cluster, NodeState, Stopped};
 use chisme_proto::Subject;
 use tokio::task::JoinSet;
 
-use crate::agent::gauges;
+use crate::agent::status::gauges;
 use crate::api::health::Health;
 use crate::api::status::{Readiness, ReadinessQuery, StatusReport};
 use crate::http::access::Access;

@@ -6,7 +6,7 @@ use chisme::internal::ClusterExt;
 use chisme::{MemberState, Stopped};
 
 use super::problems;
-use super::state::AgentState;
+use crate::agent::AgentState;
 use crate::api::health::Health;
 use crate::api::status::{KeyRow, SeedRow, StatusReport};
 

@@ -7,7 +7,7 @@ use chisme::internal::{ClusterExt, KeyUse, Status};
 use chisme::keyring::KeyId;
 use chisme_proto::KeyRole;
 
-use super::cookies::state::CookieState;
+use super::state::CookieState;
 use crate::config::settings::Settings;
 
 /// Describes where the cookie and seed settings came from, for the status report.
@@ -69,7 +69,7 @@ impl Origins {
     }
 
     /// Returns a problem description if a rotation has left the current cookie only in memory.
-    pub(super) fn unsaved_cookie(&self, status: &Status) -> Option<String> {
+    pub(crate) fn unsaved_cookie(&self, status: &Status) -> Option<String> {
         let current = status.keys.iter().find(|key| key.seals)?.id;
         // The node knows of a save at once, whereas `configured_key` follows when the file is read.
         if self.configured_key? == current || status.node.saved_key == Some(current) {
@@ -83,7 +83,7 @@ impl Origins {
 
     /// Returns a problem description if a retired weak cookie is still accepted. This can happen if
     /// the cookie file held a placeholder when the agent started.
-    pub(super) fn weak_retired_key(&self, keys: &[KeyUse]) -> Option<String> {
+    pub(crate) fn weak_retired_key(&self, keys: &[KeyUse]) -> Option<String> {
         for key in keys {
             let Some(origin) = self.keys.get(&key.id) else { continue };
             if key.role == KeyRole::Retired && origin.is_weak {
@@ -97,7 +97,7 @@ impl Origins {
     }
 
     /// Describes where a key's cookie came from.
-    pub(super) fn of_key(&self, key: &KeyId) -> String {
+    pub(crate) fn of_key(&self, key: &KeyId) -> String {
         match self.keys.get(key) {
             None => "a cookie received from a member".to_owned(),
             Some(KeyOrigin { cookie, is_replaced: true, .. }) => format!("an earlier {cookie}"),

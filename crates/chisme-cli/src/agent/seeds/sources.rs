@@ -7,7 +7,7 @@ use chisme::internal::{DnsSeeds, FileSeeds, Resolver};
 use chisme::seed::{SeedError, SeedFuture, SeedSource};
 use tokio::sync::watch;
 
-use super::seed_command::CommandSeeds;
+use super::command::CommandSeeds;
 use crate::config::seed_setting::{DEFAULT_SEED, SeedSetting};
 
 pub(crate) struct SeedSources {

@@ -10,7 +10,7 @@ use chisme::internal::Status;
 use chisme::{NodeState, Snapshot};
 
 use super::notices::CUT_OFF_TEXT;
-use super::state::AgentState;
+use crate::agent::AgentState;
 use crate::api::members::describe_contacts;
 use crate::api::status::StatusReport;
 

@@ -10,8 +10,8 @@ use chisme::{Cluster, Event};
 use parking_lot::Mutex;
 
 use super::member_diff::MemberDiff;
-use super::notices;
 use super::replay_log::{Cursor, Entry, ReplayLog};
+use crate::agent::status::notices;
 use crate::api::events::{EventKind, EventLine};
 use crate::api::formats::unix_nanos;
 
@@ -162,7 +162,7 @@ mod tests {
     use chisme::{Member, MemberState};
 
     use super::*;
-    use crate::agent::replay_log::MAX_ENTRIES;
+    use crate::agent::streams::replay_log::MAX_ENTRIES;
 
     fn event_log() -> Arc<EventLog> {
         Arc::new(EventLog {

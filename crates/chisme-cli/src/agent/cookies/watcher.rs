@@ -8,10 +8,10 @@ use chisme::{Cluster, Cookie, Stopped};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::cookies::file_versions::{FileVersions, until_written};
-use super::cookies::state::{CookieState, NodeKey, Reading};
+use super::file_versions::{FileVersions, until_written};
 use super::origins::Origins;
-use super::state::AgentState;
+use super::state::{CookieState, NodeKey, Reading};
+use crate::agent::AgentState;
 use crate::config::cookie::generate::weakness;
 use crate::config::cookie::read::from_file;
 use crate::config::settings::Settings;

@@ -19,7 +19,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::shell::{self, ProcessGroup};
+use crate::agent::shell::{self, ProcessGroup};
 use crate::api::formats::command_name;
 
 /// The minimum delay between runs, to avoid being throttled by cloud APIs. The delay doubles on

@@ -3,7 +3,7 @@
 use chisme::Stopped;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::redaction::without_values;
+use crate::agent::status::redaction::without_values;
 use crate::api::reload::Reloaded;
 
 /// The capacity of the request channel. Request handlers wait when the channel is full.
@@ -56,7 +56,7 @@ impl ReloadHandle {
     }
 
     /// Describes how the running agent differs from its configuration.
-    pub(super) fn problems(&self) -> Vec<String> {
+    pub(crate) fn problems(&self) -> Vec<String> {
         let last = self.last.borrow();
         let mut problems = Vec::new();
         if let Some(error) = &last.error {

@@ -10,6 +10,9 @@
 //!
 //! While any member's record is missing, a service with no known instances is also [`Unavailable`].
 
+pub(crate) mod answers; // the answers that equal queries share
+pub(crate) mod versions; // when each part of the catalog has changed
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
@@ -21,7 +24,7 @@ use chisme::{
 use chisme_proto::Record;
 use parking_lot::Mutex;
 
-use super::desired::record::FAILURE_KEY;
+use crate::agent::desired::record::FAILURE_KEY;
 
 /// How long a previously isolated node waits for the other members to reappear after it first hears
 /// from a peer.

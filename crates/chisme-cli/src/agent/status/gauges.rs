@@ -3,8 +3,8 @@
 
 use metrics::{describe_gauge, gauge, with_local_recorder};
 
-use super::desired::state::DesiredState;
 use super::metrics::Metrics;
+use crate::agent::desired::state::DesiredState;
 use crate::api::status::StatusReport;
 
 /// Renders the gauges in the Prometheus text format.

@@ -1,8 +1,8 @@
 //! Tracks when each part of the catalog changes.
 //!
-//! A topic keeps its [`Version`] until something in it changes. Shared answers are valid for one
+//! A scope keeps its [`Version`] until something in it changes. Shared answers are valid for one
 //! version, and blocking queries wait for its end. Each change is compared once for all queries, so
-//! a query costs nothing while its topic stays the same.
+//! a query costs nothing while its scope stays the same.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
-use super::catalog::{Catalog, Listing, Unavailable, lacks_records, locality_keys};
-use super::desired::check_changes::CheckChanges;
-use super::desired::state::DesiredState;
-use super::registry::handle::Registry;
+use super::{Catalog, Listing, Unavailable, lacks_records, locality_keys};
+use crate::agent::desired::check_changes::CheckChanges;
+use crate::agent::desired::state::DesiredState;
+use crate::agent::registry::handle::Registry;
 
 /// How long to wait after a change, so that a burst of changes is handled in one pass.
 pub(crate) const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(100);
@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The part of the catalog that a query depends on.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Topic {
+pub(crate) enum Scope {
     /// The instances of the service with this lowercase name, and their local checks.
     Service(String),
     /// The instances of all services.
@@ -44,13 +44,13 @@ pub(crate) struct View {
     pub(crate) local: Arc<DesiredState>,
 }
 
-/// The time between two changes of a topic. The channel closes at its end.
+/// The time between two changes of a scope. The channel closes at its end.
 #[derive(Clone)]
 pub(crate) struct Version(watch::Receiver<()>);
 
-/// The topics that queries depend on. The limits on connections and on shared answers bound their
-/// number.
-pub(crate) struct Topics {
+/// The version of each scope that queries depend on. The limits on connections and on shared
+/// answers bound their number.
+pub(crate) struct Versions {
     tracker: Arc<Tracker>,
     /// Starts the task that follows the catalog.
     start: mpsc::Sender<()>,
@@ -59,23 +59,23 @@ pub(crate) struct Topics {
 struct Tracker {
     catalog: Arc<Catalog>,
     registry: Registry,
-    versions: Mutex<Versions>,
+    table: Mutex<Table>,
     /// Each waiting query holds a clone.
     waiting: Arc<()>,
 }
 
 #[derive(Default)]
-struct Versions {
+struct Table {
     /// The latest view, for which all of `current` are valid.
     seen: Option<View>,
-    current: BTreeMap<Topic, watch::Sender<()>>,
+    current: BTreeMap<Scope, watch::Sender<()>>,
 }
 
-impl Topics {
+impl Versions {
     /// Spawns a task that follows the catalog while queries wait, until the result is dropped.
     pub(crate) fn start(cluster: Cluster, catalog: Arc<Catalog>, registry: Registry) -> Self {
         let tracker =
-            Tracker { catalog, registry, versions: Mutex::default(), waiting: Arc::default() };
+            Tracker { catalog, registry, table: Mutex::default(), waiting: Arc::default() };
         let tracker = Arc::new(tracker);
         let (start, mut starts) = mpsc::channel(1);
         let follower = Arc::clone(&tracker);
@@ -87,11 +87,11 @@ impl Topics {
         Self { tracker, start }
     }
 
-    /// Returns the current view, and the version that `topic` has in it.
-    pub(crate) fn current(&self, topic: &Topic) -> Result<(View, Version), Unavailable> {
-        let mut versions = self.tracker.versions.lock();
-        let view = self.tracker.refresh(&mut versions)?;
-        Ok((view, versions.of(topic)))
+    /// Returns the current view, and the version that `scope` has in it.
+    pub(crate) fn current(&self, scope: &Scope) -> Result<(View, Version), Unavailable> {
+        let mut table = self.tracker.table.lock();
+        let view = self.tracker.refresh(&mut table)?;
+        Ok((view, table.of(scope)))
     }
 
     /// Waits until `version` has ended, but at least for [`DEBOUNCE_INTERVAL`]. Cancel safe.
@@ -105,7 +105,7 @@ impl Topics {
     }
 }
 
-impl Topic {
+impl Scope {
     pub(crate) fn service(name: &str) -> Self {
         Self::Service(name.to_ascii_lowercase())
     }
@@ -135,14 +135,14 @@ impl Version {
 }
 
 impl Tracker {
-    /// Ends the versions of changed topics, until no query waits.
+    /// Ends the versions of changed scopes, until no query waits.
     async fn follow(&self, cluster: &Cluster) {
         while Arc::strong_count(&self.waiting) > 1 {
             // Subscribe before reading the view. The first event is only the initial snapshot.
             let mut states = self.registry.subscribe();
             let mut events = cluster.events();
             events.next().await;
-            let expires_in = match self.refresh(&mut self.versions.lock()) {
+            let expires_in = match self.refresh(&mut self.table.lock()) {
                 Ok(view) => view.listing.expires_in,
                 Err(_) => Some(Duration::ZERO),
             };
@@ -156,24 +156,24 @@ impl Tracker {
         }
     }
 
-    /// Reads the current view, and ends the versions of the topics that have changed. The lock on
+    /// Reads the current view, and ends the versions of the scopes that have changed. The lock on
     /// `versions` keeps the views in order.
-    fn refresh(&self, versions: &mut Versions) -> Result<View, Unavailable> {
-        let listing = self.catalog.listing().inspect_err(|_| versions.current.clear())?;
+    fn refresh(&self, table: &mut Table) -> Result<View, Unavailable> {
+        let listing = self.catalog.listing().inspect_err(|_| table.current.clear())?;
         let view = View { listing, local: self.registry.state() };
-        versions.advance_to(view.clone());
+        table.advance_to(view.clone());
         Ok(view)
     }
 }
 
-impl Versions {
-    fn of(&mut self, topic: &Topic) -> Version {
-        if let Some(sender) = self.current.get(topic) {
+impl Table {
+    fn of(&mut self, scope: &Scope) -> Version {
+        if let Some(sender) = self.current.get(scope) {
             return Version(sender.subscribe());
         }
         self.current.retain(|_, sender| !sender.is_closed());
         let (sender, receiver) = watch::channel(());
-        self.current.insert(topic.clone(), sender);
+        self.current.insert(scope.clone(), sender);
         Version(receiver)
     }
 
@@ -186,19 +186,19 @@ impl Versions {
         }
         if !Arc::ptr_eq(old.snapshot(), new.snapshot()) {
             self.current
-                .retain(|topic, _| topic.has_same_instances(old.snapshot(), new.snapshot()));
+                .retain(|scope, _| scope.has_same_instances(old.snapshot(), new.snapshot()));
             if lacks_records(new.snapshot()) {
-                self.current.retain(|topic, _| !topic.is_unlisted(new.snapshot()));
+                self.current.retain(|scope, _| !scope.is_unlisted(new.snapshot()));
             }
         }
         if !Arc::ptr_eq(&old.local, &new.local) {
             let changes = CheckChanges::between(&old.local, &new.local);
-            self.current.retain(|topic, _| !topic.has_any_of(&changes, new.snapshot()));
+            self.current.retain(|scope, _| !scope.has_any_of(&changes, new.snapshot()));
         }
     }
 }
 
-impl Topic {
+impl Scope {
     /// Returns whether this is a service without instances. While a record is missing, its queries
     /// must report that they do not know it.
     fn is_unlisted(&self, snapshot: &Snapshot) -> bool {
@@ -285,24 +285,24 @@ mod tests {
         let snapshot = Arc::new(Snapshot::new(Member::started("a@h", 1), []));
         let listing = Listing { snapshot, is_complete: false, expires_in: None };
         let mut view = View { listing, local: Arc::default() };
-        let mut versions = Versions::default();
-        versions.advance_to(view.clone());
-        let version = versions.of(&Topic::Services);
-        versions.advance_to(view.clone());
+        let mut table = Table::default();
+        table.advance_to(view.clone());
+        let version = table.of(&Scope::Services);
+        table.advance_to(view.clone());
         assert!(!version.has_ended());
         view.listing.is_complete = true;
-        versions.advance_to(view);
+        table.advance_to(view);
         assert!(version.has_ended());
     }
 
     #[test]
     fn topics_without_a_query_are_forgotten() {
-        let mut versions = Versions::default();
-        let _held = versions.of(&Topic::Services);
+        let mut table = Table::default();
+        let _held = table.of(&Scope::Services);
         for number in 0..100 {
-            versions.of(&Topic::service(&number.to_string()));
+            table.of(&Scope::service(&number.to_string()));
         }
-        assert_eq!(versions.current.len(), 2);
+        assert_eq!(table.current.len(), 2);
     }
 
     #[test]
@@ -325,8 +325,8 @@ mod tests {
             (vec![], false, false),
         ] {
             let new = Snapshot::new(local.clone(), others);
-            assert_eq!(Topic::service("web").has_same_instances(&old, &new), has_same_web);
-            assert_eq!(Topic::Services.has_same_instances(&old, &new), has_same_services);
+            assert_eq!(Scope::service("web").has_same_instances(&old, &new), has_same_web);
+            assert_eq!(Scope::Services.has_same_instances(&old, &new), has_same_services);
         }
     }
 }

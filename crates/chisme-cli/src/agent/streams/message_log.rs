@@ -112,7 +112,7 @@ impl MessageLine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agent::replay_log::MAX_ENTRIES;
+    use crate::agent::streams::replay_log::MAX_ENTRIES;
 
     #[tokio::test]
     async fn reader_continues_after_its_last_message() {

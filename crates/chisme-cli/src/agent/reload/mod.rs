@@ -1,16 +1,18 @@
 //! Configuration reload: applies the reloadable settings on `chisme reload` or SIGHUP, and the
 //! cookies when their files change.
 
+pub(crate) mod handle; // how the API asks for a reload
+
 use anyhow::bail;
 use chisme::internal::ClusterExt;
 use chisme::{Cluster, Encryption};
 
-use super::cookie_watcher::{CookieEvent, CookieWatcher};
-use super::cookies::file_versions::until_written;
-use super::registry::restore::configuration;
-use super::reload_handle::Outcome;
-use super::seed_sources::SeedSources;
-use super::state::AgentState;
+use self::handle::Outcome;
+use crate::agent::AgentState;
+use crate::agent::cookies::file_versions::until_written;
+use crate::agent::cookies::watcher::{CookieEvent, CookieWatcher};
+use crate::agent::registry::restore::configuration;
+use crate::agent::seeds::sources::SeedSources;
 use crate::api::reload::Reloaded;
 use crate::config::seed_setting;
 use crate::config::settings::{Settings, StartupValues};

@@ -1,4 +1,4 @@
-//! Computes the answer to a query once for each version of its topic, and shares its bytes.
+//! Computes the answer to a query once for each version of its scope, and shares its bytes.
 //!
 //! One budget covers all answers, until the last client has read them. The least recently used
 //! answers make room for new ones. If that is not enough, the caller streams its own copy.
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::topics::Version;
+use super::versions::Version;
 
 /// The memory budget in bytes. A single body may take half of it.
 const MAX_BYTES: usize = 16 * 1024 * 1024;
@@ -21,7 +21,7 @@ const MAX_BYTES: usize = 16 * 1024 * 1024;
 /// The maximum number of answers, which is above the number of connections that can read them.
 const MAX_ANSWERS: usize = 4096;
 
-/// The approximate size of an entry and its topic, apart from the text of the query.
+/// The approximate size of an entry and its scope, apart from the text of the query.
 const ENTRY_BYTES: usize = 1024;
 
 /// The maximum number of unfinished bodies, each of which keeps a snapshot alive.
@@ -42,7 +42,7 @@ pub(crate) struct Answers {
     renderings: Arc<Semaphore>,
 }
 
-/// The answer to one query, for one version of its topic.
+/// The answer to one query, for one version of its scope.
 pub(crate) struct Answer {
     /// A hash of the body, which is cheaper to compute than the body itself.
     pub(crate) hash: u64,
@@ -109,7 +109,7 @@ impl Answers {
         }
     }
 
-    /// Returns the answer for this version of the topic, and calls `hash` only if there is none.
+    /// Returns the answer for this version of the scope, and calls `hash` only if there is none.
     /// `query` must describe everything else that the answer depends on.
     pub(crate) fn get(
         &self,
@@ -123,7 +123,7 @@ impl Answers {
         let answer = Answer { hash: hash(), body: Mutex::new(Body::Missing(Weak::new())) };
         let answer = Arc::new(answer);
         self.entries.lock().by_query.retain(|_, entry| !entry.version.has_ended());
-        // The topic repeats a part of the query.
+        // The scope repeats a part of the query.
         if let Some(memory) = self.reserve(ENTRY_BYTES + 2 * query.len()) {
             self.entries.lock().insert(query, version, &answer, memory);
         }
