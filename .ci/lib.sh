@@ -3,8 +3,13 @@
 as_root=()
 [ "$(id -u)" -eq 0 ] || as_root=(sudo)
 
-# Cargo arguments that exclude the unpublished workspace members.
-unpublished=(--exclude=chisme-{book,examples,simulated,testkit,architecture,fuzz})
+# Sets $unpublished to the Cargo arguments that exclude the unpublished workspace members.
+exclude_unpublished() {
+    local names
+    install_missing jq
+    names=$(cargo metadata --no-deps --format-version 1 | jq -r '.packages[] | select(.publish == []) | "--exclude=" + .name')
+    mapfile -t unpublished <<<"$names"
+}
 
 step() { printf '\n== %s\n' "$*"; }
 
@@ -47,9 +52,16 @@ install_missing() {
     [ ${#missing[@]} -gt 0 ] || return 0
     echo "installing ${missing[*]}"
     command -v apt-get >/dev/null || { echo "no apt-get here: install these by hand" >&2; return 1; }
-    "${as_root[@]}" apt-get -qq update
-    "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
+    # Take turns with the steps in the background, because apt-get fails if another one runs.
+    flock /tmp "${as_root[@]}" apt-get -qq update
+    flock /tmp "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
         apt-get -qq install --yes --no-install-recommends "${missing[@]}" >/dev/null
+}
+
+# Installs the programs that the ignored end-to-end tests start.
+install_test_tools() {
+    install_missing procps iproute2 nftables dnsmasq-base dnsutils haproxy chromium python3 curl openssl systemd dpkg \
+        prometheus victoria-metrics faketime e2fsprogs
 }
 
 install_cargo_deny() {

@@ -1,8 +1,11 @@
-# Runs the jobs that the arguments name, from the folder $jobs. `nightly` and `bench` source this
-# file in the repository root.
+# Runs the jobs that the arguments name, from the folder $jobs. `run`, `nightly` and `bench` source
+# this file in the repository root.
 #
 # Each job is a bash script whose first line is a comment stating its purpose. Jobs can call the
 # functions in this file and lib.sh. A failed job does not stop the remaining jobs.
+#
+# Jobs run in the order of their file names, and a prefix such as `01-` is not part of a job's name.
+# If a job has a line "# Runs in the background", the jobs after it do not wait for it.
 shopt -s inherit_errexit
 exec </dev/null
 . .ci/lib.sh
@@ -38,14 +41,14 @@ at_least() {
 # scenarios NAME...: runs the scenarios, checks their targets and updates the job's snapshot.
 scenarios() {
     install_missing python3
-    tests/bench/simulated.py scenarios "$job" "$@"
+    tests/lab/bench/simulated.py scenarios "$job" "$@"
 }
 
-# chaos AGENT ARGUMENT...: runs tests/chaos against the given agent binary.
+# chaos AGENT ARGUMENT...: runs tests/lab/chaos against the given agent binary.
 chaos() {
     install_missing python3 iproute2 nftables &&
         cargo build --quiet --workspace --bin chisme --example chaos_leader &&
-        privileged CHISME_BIN="$1" CHISME_LEADER_BIN="$target/debug/examples/chaos_leader" tests/chaos/run "${@:2}"
+        privileged CHISME_BIN="$1" CHISME_LEADER_BIN="$target/debug/examples/chaos_leader" tests/lab/run chaos "${@:2}"
 }
 
 # build_agent: builds the release agent and sets CHISME to its path, unless CHISME is already set.
@@ -55,31 +58,61 @@ build_agent() {
     CHISME=$target/release/chisme
 }
 
-# build_libraries: builds tests/bench/libraries, and sets $libraries to the output folder.
+# build_libraries: builds tests/lab/bench/libraries, and sets $libraries to the output folder.
 build_libraries() {
-    cargo build --release --quiet --manifest-path tests/bench/libraries/Cargo.toml --target-dir "$target/libraries"
+    cargo build --release --quiet --manifest-path tests/lab/bench/libraries/Cargo.toml --target-dir "$target/libraries"
     libraries=$target/libraries/release
 }
 
-# run_job: runs $job in a subshell, with an empty folder in $work, and sets $status.
+# file_of JOB: prints the job's file, or fails if there is none.
+file_of() { compgen -G "$jobs/$1" || compgen -G "$jobs/[0-9][0-9]-$1"; }
+
+# run_job: runs $job in a subshell, with an empty folder in $work, and adds it to the summary.
 run_job() {
+    local started=$SECONDS status verdict
+    step "$job"
     work=$(mktemp -d)
     # Avoid `( ... ) || status=$?`, which would make bash ignore `set -e` inside the job.
     set +e
     (
         set -e
-        . "$jobs/$job"
+        . "$(file_of "$job")"
     )
     status=$?
     set -e
     rm -rf "$work"
+    case $status in
+        0) verdict=passed ;;
+        "$skipped") verdict=SKIPPED ;;
+        *) verdict=FAILED ;;
+    esac
+    printf '%-20s %-8s %5d s\n' "$job" "$verdict" $((SECONDS - started)) >>"$logs/summary"
 }
 
-mapfile -t all < <(ls "$jobs")
+# start_job: runs $job in the background with the lowest priority, and adds it to $background.
+start_job() {
+    # Job control gives the job its own process group, which the exit trap can kill as a whole.
+    set -m
+    (
+        set +m
+        renice -n 19 -p "$BASHPID" >/dev/null
+        run_job
+    ) >"$logs/$job.log" 2>&1 &
+    set +m
+    background+=("$!")
+}
+
+clean_up() {
+    local group
+    for group in "${background[@]}"; do kill -- "-$group" 2>/dev/null || true; done
+    rm -rf "$logs"
+}
+
+mapfile -t all < <(ls "$jobs" | sed 's/^[0-9][0-9]-//')
 
 case ${1:-} in
     --list)
-        for job in "${all[@]}"; do printf '%-20s %s\n' "$job" "$(sed -n '1s/^# //p' "$jobs/$job")"; done
+        for job in "${all[@]}"; do printf '%-20s %s\n' "$job" "$(sed -n '1s/^# //p' "$(file_of "$job")")"; done
         exit
         ;;
     -h | --help)
@@ -89,23 +122,20 @@ case ${1:-} in
     "") set -- "${all[@]}" ;;
 esac
 for job in "$@"; do
-    [ -f "$jobs/$job" ] || { echo "unknown job \"$job\": expected some of: ${all[*]}" >&2; exit 2; }
+    [[ " ${all[*]} " == *" $job "* ]] || { echo "unknown name \"$job\": expected some of: ${all[*]}" >&2; exit 2; }
 done
 
 install_missing gcc libc6-dev
-summary=()
-failed=0
+logs=$(mktemp -d)
+background=()
+trap clean_up EXIT
 for job in "$@"; do
-    step "$job"
-    started=$SECONDS
-    run_job
-    case $status in
-        0) verdict=passed ;;
-        "$skipped") verdict=SKIPPED ;;
-        *) verdict=FAILED failed=1 ;;
-    esac
-    summary+=("$(printf '%-20s %-8s %5d s' "$job" "$verdict" $((SECONDS - started)))")
+    if [ $# -gt 1 ] && grep -q '^# Runs in the background' "$(file_of "$job")"; then start_job; else run_job; fi
 done
+wait
+background=()
+find "$logs" -name '*.log' -exec cat {} +
 step summary
-printf '%s\n' "${summary[@]}"
-exit $failed
+cat "$logs/summary"
+# A background job that was killed has no line in the summary.
+[ "$(grep -cv ' FAILED ' "$logs/summary")" -eq $# ]

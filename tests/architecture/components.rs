@@ -22,7 +22,7 @@ const COMPONENTS: [&str; 20] = [
     "leases",
     "membership::admission",
     "metadata",
-    "path::address_tests",
+    "path::reachability",
     "path::mtu",
     "path::validation",
     "pubsub",

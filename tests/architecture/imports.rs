@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::mem;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use proc_macro2::{TokenStream, TokenTree};
 use syn::visit::{self, Visit};
@@ -34,9 +34,14 @@ pub(crate) fn between_siblings(root: &Path) -> Vec<Import> {
     Tree::load(root, Coverage::WithoutTests).imports()
 }
 
-fn parse(file: &Path) -> Vec<Item> {
-    let parsed = syn::parse_file(&read(file));
-    parsed.unwrap_or_else(|error| panic!("{}: {error}", file.display())).items
+pub(crate) fn parse(file: &Path) -> syn::File {
+    syn::parse_file(&read(file)).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+}
+
+/// Returns the file of the module whose descendants are in `folder`.
+pub(crate) fn module_file(folder: &Path) -> PathBuf {
+    let file = folder.join("mod.rs");
+    if file.exists() { file } else { folder.with_extension("rs") }
 }
 
 /// Whether to include the modules and imports under `#[cfg(test)]`.
@@ -73,7 +78,7 @@ impl Tree {
     /// Parses the crate whose root file is `root`.
     pub(crate) fn load(root: &Path, coverage: Coverage) -> Self {
         let mut tree = Self { coverage, ..Self::default() };
-        tree.add(Vec::new(), &parse(root), root.parent().expect("a file is in a folder"));
+        tree.add(Vec::new(), &parse(root).items, root.parent().expect("a file is in a folder"));
         tree
     }
 
@@ -122,11 +127,7 @@ impl Tree {
         if let Some((_, items)) = &child.content {
             return self.add(path, items, &folder);
         }
-        let mut file = folder.join("mod.rs");
-        if !file.exists() {
-            file = folder.with_extension("rs");
-        }
-        self.add(path, &parse(&file), &folder);
+        self.add(path, &parse(&module_file(&folder)).items, &folder);
     }
 
     fn imports(&self) -> Vec<Import> {
@@ -266,7 +267,7 @@ impl Visit<'_> for Module {
     }
 }
 
-fn is_for_tests(attributes: &[Attribute]) -> bool {
+pub(crate) fn is_for_tests(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|attribute| {
         let condition = attribute.parse_args::<syn::Ident>();
         attribute.path().is_ident("cfg") && condition.is_ok_and(|name| name == "test")

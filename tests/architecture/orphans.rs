@@ -16,18 +16,6 @@ fn each_file_is_declared_as_a_module() {
     assert!(orphans.is_empty(), "no `mod` declares these: {orphans:#?}");
 }
 
-#[test]
-fn each_example_is_declared_as_a_target() {
-    let manifest = read(&repository().join("tests/examples/Cargo.toml"));
-    for folder in ["crates/chisme/examples", "crates/chisme-proto/examples"] {
-        for file in entries(&repository().join(folder)).iter().filter(|path| is_module(path)) {
-            let name = file.file_name().expect("the file has a name").display();
-            let path = format!("{folder}/{name}");
-            assert!(manifest.contains(&path), "add {path} to tests/examples/Cargo.toml");
-        }
-    }
-}
-
 fn find_orphans(folder: &Path, orphans: &mut Vec<PathBuf>) {
     let mut declarations = String::new();
     let parents = PARENTS.map(|name| folder.join(name));

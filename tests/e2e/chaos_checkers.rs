@@ -1,6 +1,6 @@
 //! Runs the chaos suite's unit tests, which verify that each checker can fail and that each promise
 //! is still on the guarantees page. The chaos test itself takes minutes and needs root: see
-//! `tests/chaos/README.md`.
+//! `tests/lab/chaos/README.md`.
 
 use std::process::Command;
 
@@ -9,7 +9,7 @@ use std::process::Command;
 fn checkers_detect_broken_promises_and_quote_the_guarantees() {
     let output = Command::new("python3")
         .args(["-B", "-m", "unittest"])
-        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/chaos"))
+        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/lab"))
         .output()
         .expect("Python starts");
     let report = String::from_utf8_lossy(&output.stderr);

@@ -25,7 +25,7 @@ fn links_lead_to_existing_files_and_headings() {
 /// The end-to-end tests run the example, so this makes them cover the pages too.
 #[test]
 fn front_pages_show_the_same_opening_and_program() {
-    let example = read(Path::new("../chisme/examples/failure_detection.rs"));
+    let example = read(Path::new("../chisme-examples/examples/failure_detection.rs"));
     let (_, program) = example.split_once("\n\n").expect("the program follows its description");
     let readme = read(Path::new("../../README.md"));
     let opening = readme.split("\n\n").nth(1).expect("a paragraph follows the title");
@@ -44,22 +44,6 @@ fn summary_lists_each_page() {
     let listed: Vec<PathBuf> = links(summary).into_iter().map(|link| link.file).collect();
     for page in files("src", "md") {
         assert!(page == summary || listed.contains(&page), "add {} to SUMMARY.md", page.display());
-    }
-}
-
-#[test]
-fn each_rust_block_is_a_doc_test() {
-    let doc_tests = read(Path::new("lib.rs")).replace('/', std::path::MAIN_SEPARATOR_STR);
-    for page in files("src", "md") {
-        // Its blocks are the files of one project, which `.ci/nightly tutorials` builds and runs.
-        if page.ends_with("find-faults.md") {
-            continue;
-        }
-        let path = page.display().to_string();
-        assert!(
-            !read(&page).contains("```rust") || doc_tests.contains(&path),
-            "add {path} to lib.rs"
-        );
     }
 }
 

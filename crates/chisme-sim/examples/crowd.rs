@@ -3,14 +3,14 @@
 //!
 //! Usage: `crowd NODES SECONDS`. The cluster stays idle until a line or EOF arrives on stdin. After
 //! that, it makes one change every SECONDS until it is killed: a node alternately leaves and
-//! rejoins. Used by `tests/bench/run crowd`.
+//! rejoins. Used by `tests/lab/run bench crowd`.
 //!
 //! Node *n* listens on 10.0.0.0 + *n* + 1, port 4747, so route that network to this host first:
 //! `ip route add local 10.0.0.0/16 dev lo`.
 //!
 //! With `crowd NODES SECONDS NAMES`, each node offers ten services out of `s0` to `s<NAMES - 1>`,
 //! and each change gives one service a new tag. `TAG.SERVICE` is printed when that tag is first
-//! sent to a real agent. Used by `tests/bench/run catalog`.
+//! sent to a real agent. Used by `tests/lab/run bench catalog`.
 
 use std::collections::BTreeMap;
 use std::io::IoSliceMut;

@@ -14,10 +14,10 @@ use chisme_proto::Subject;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use crate::memory::clock::HostClock;
-use crate::memory::hosts::HostId;
-use crate::memory::port;
-use crate::memory::state::SharedState;
+use crate::links::clock::HostClock;
+use crate::links::hosts::HostId;
+use crate::links::port;
+use crate::links::state::SharedState;
 use crate::process::Process;
 use crate::world::leases::Holder;
 use crate::world::{EPOCH, lock};

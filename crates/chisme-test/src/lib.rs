@@ -76,7 +76,7 @@
 mod escape; // what a process may not do, or does outside of the simulation
 mod fault; // what can go wrong, where and when
 pub mod fixtures; // members and snapshots without a node
-mod memory; // hosts, datagrams and lifelines
+mod links; // hosts, datagrams and lifelines
 
 // Layer 2: why a run has failed.
 mod error;
@@ -88,9 +88,9 @@ mod world; // time, TCP, leases, recovery and the timeline
 mod process;
 
 // Layer 5: what the user's code sees.
-mod description; // the processes of a service
 mod host; // the platform on which a node runs
 pub mod net; // TCP without chisme-libc
+mod simulation; // describes the processes of a service
 
 // Layer 6: what the user's code sees through libc.
 mod kernel;
@@ -99,23 +99,22 @@ mod kernel;
 #[doc(hidden)]
 pub mod internal;
 mod network; // only nodes, on the runtime of the test
-mod os; // the bridge to a real Postgres
+#[cfg(all(unix, feature = "postgres"))]
+pub mod postgres; // the bridge to a real Postgres
 mod run; // whole processes, each on its own runtime
 
 // Layer 8: many runs.
 mod search; // draws faults, shrinks them, and reports
 
 use chisme::Cookie;
-pub use description::Simulation;
 pub use error::{Error, Result};
 pub use fault::{Fault, FaultKind};
 pub use host::Host;
 pub use network::Network;
-#[allow(unused_imports, unreachable_pub, reason = "the module may be empty")]
-pub use os::*;
 pub use process::Process;
 pub use search::report::Failure;
 pub use search::{Search, replay};
+pub use simulation::Simulation;
 
 /// Returns a fixed cookie. It is not secret, so use it only in tests.
 pub fn cookie() -> Cookie {

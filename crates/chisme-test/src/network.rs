@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::host::{Host, unknown_seed};
-use crate::memory::hosts::HostId;
-use crate::memory::state::{LinkFaults, Power, SharedState};
+use crate::links::hosts::HostId;
+use crate::links::state::{LinkFaults, Power, SharedState};
 
 /// An in-memory network, for tests with `#[tokio::test(start_paused = true)]`. See the
 /// [crate](crate) for an example.

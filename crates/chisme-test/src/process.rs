@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use crate::error::{Cause, Result};
 use crate::escape::{Escape, Notice};
 use crate::fault::Fault;
-use crate::memory::hosts::HostId;
+use crate::links::hosts::HostId;
 use crate::world::recovery::Streak;
 use crate::world::timeline::Source;
 use crate::world::{Role, World};

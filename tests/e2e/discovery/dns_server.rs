@@ -227,7 +227,7 @@ mod linux {
         until("only the other one gets requests", || (0..8).all(|_| call() == Some(3)));
     }
 
-    /// Checks only that the instances are removed. `tests/bench/run dns` measures how long that
+    /// Checks only that the instances are removed. `tests/lab/run bench dns` measures how long that
     /// takes.
     #[test]
     fn crashed_and_failing_instances_are_removed_from_dns() {

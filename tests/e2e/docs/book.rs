@@ -24,7 +24,7 @@ fn follow(page: &str) -> String {
     let path = format!("{programs}:{}", std::env::var("PATH").expect("the variable is set"));
     let mut command = Command::new("python3");
     clean(&mut command)
-        .args(["-c", include_str!("../../docs/tutorial.py"), page])
+        .args(["-c", include_str!("../../lab/guides/tutorial.py"), page])
         .current_dir(dir.path());
     command.env("PATH", path).env("CHISME_RUNTIME_DIR", dir.path().join("run"));
     Run::of(&mut command).expect_success()

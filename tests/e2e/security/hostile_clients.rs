@@ -1,6 +1,6 @@
 //! Unauthenticated, read-only HTTP and DNS clients cannot harm the agent or its other clients.
 //!
-//! `tests/bench/run readers` measures how long requests take under the same attacks.
+//! `tests/lab/run bench readers` measures how long requests take under the same attacks.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

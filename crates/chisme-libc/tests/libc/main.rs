@@ -1,5 +1,5 @@
 //! Tests ordinary code in a simulation, and beside one. `.ci/nightly testkit` also runs these tests
-//! under valgrind, and those in `tests/services` with real clients.
+//! under valgrind, and those in `tests/kit/clients` with real clients.
 
 #![cfg(all(target_os = "linux", target_env = "gnu", not(chisme_portable)))]
 
@@ -9,7 +9,7 @@ mod escapes;
 mod neighbours;
 mod real_tcp;
 mod sockets;
-#[path = "../../../../tests/testkit/simulation/tcp_script.rs"]
+#[path = "../../../../tests/kit/processes/tcp_script.rs"]
 mod tcp_script;
 
 use std::fmt::Debug;

@@ -1,6 +1,6 @@
 //! Tracks which of a member's addresses work and derives the addresses shown to users.
 //!
-//! A row changes only on an answer or a failed test, and never expires. `path::address_tests`
+//! A row changes only on an answer or a failed test, and never expires. `path::reachability`
 //! schedules the tests.
 
 use std::net::SocketAddr;

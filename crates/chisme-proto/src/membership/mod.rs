@@ -1,42 +1,27 @@
 //! This node's view of the cluster and of itself. All components read it, and only `Node` changes
 //! it.
-//!
-//! - `table`, `entry`: the member table and its entries.
-//! - `hash_order`, `addresses`: compact storage for the table.
-//! - `address_table`: which of a member's addresses work, and where its services are offered.
-//! - `address_changes`: updates to a member's endpoints and path.
-//! - `admission`: which updates may change the table.
-//! - `view`, `events`: member views and membership events for the application.
-//! - `records`, `awaited`: record storage, and members whose records have not arrived yet.
-//! - `tombstones`: members that are down or have left.
-//! - `leaves`: the last records of members that have left.
-//! - `neighbours`: the gossip overlay.
-//! - `churn`: detection of mass joins and leaves.
-//! - `local_member`, `local_health`: this node's identity, health and wall clock.
-//! - `readiness`: whether this node has joined its cluster.
-//! - `peer`: the sender of a datagram.
 
-mod address_changes;
-mod address_table;
-mod addresses;
-pub(crate) mod admission;
-mod awaited;
-mod churn;
-mod entry;
-mod events;
-mod hash_order;
-mod leaves;
-mod local_health;
-mod local_member;
-mod neighbours;
-mod peer;
-pub(crate) mod readiness;
-mod records;
-mod table;
+mod address_changes; // updates to a member's endpoints and path
+mod address_table; // which of a member's addresses work, and where its services are offered
+mod addresses; // compact storage for their addresses
+pub(crate) mod admission; // which updates may change the table
+mod awaited; // members whose records have not arrived yet
+mod churn; // detects mass joins and leaves
+mod entry; // one row of the table
+mod events; // membership events for the application
+mod hash_order; // compact storage for the order of the rows
+mod leaves; // the last records of members that have left
+mod local_health; // whether this node itself is slow or cut off
+mod local_member; // this node's identity and wall clock
+mod neighbours; // the gossip overlay
+mod peer; // the sender of a datagram
+pub(crate) mod readiness; // whether this node has joined its cluster
+mod records; // record storage
+mod table; // the member table
 #[cfg(test)]
 mod tests;
-mod tombstones;
-mod view;
+mod tombstones; // members that are down or have left
+mod view; // a member as the application sees it
 
 pub(crate) use address_table::AddressTable;
 pub(crate) use awaited::RECORD_TIMEOUT;

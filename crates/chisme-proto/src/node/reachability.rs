@@ -1,14 +1,14 @@
 //! Determines whether this node can reach a member's services, and at which addresses.
 //!
-//! `path::address_tests` schedules the tests, `path::validation` sends the probes, and the member's
+//! `path::reachability` schedules the tests, `path::validation` sends the probes, and the member's
 //! `AddressTable` stores the results.
 
 use std::net::SocketAddr;
 
 use super::Node;
 use crate::membership::Entry;
-use crate::path::address_tests::Step;
 use crate::path::candidates::Socket;
+use crate::path::reachability::Step;
 use crate::types::Id;
 
 impl Node {

@@ -1,11 +1,6 @@
 //! Network paths to members.
-//!
-//! - `validation` finds the address at which a member answers.
-//! - `address_tests` finds the addresses at which its services are reachable.
-//! - `candidates` lists the addresses for both to try.
-//! - `mtu` finds the largest datagram size that gets through.
 
-pub(crate) mod address_tests;
-pub(crate) mod candidates;
-pub(crate) mod mtu;
-pub(crate) mod validation;
+pub(crate) mod candidates; // lists the addresses to try
+pub(crate) mod mtu; // finds the largest datagram size that gets through
+pub(crate) mod reachability; // finds the addresses at which a member's services are reachable
+pub(crate) mod validation; // finds the address at which a member answers

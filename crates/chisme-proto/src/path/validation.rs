@@ -7,7 +7,7 @@
 //!
 //! Probes are sent when:
 //!
-//! - `address_tests` tests a member ([`test`](Paths::test));
+//! - `reachability` tests a member ([`test`](Paths::test));
 //! - the path is unknown ([`search`](Paths::search));
 //! - the path stops answering ([`probe_other_addresses`](Paths::probe_other_addresses));
 //! - datagrams arrive from a different address ([`check_source`](Paths::check_source));

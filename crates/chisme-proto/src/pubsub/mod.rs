@@ -4,16 +4,10 @@
 //! A sender numbers its messages and `gossip` spreads them, so receivers can detect gaps. Losing
 //! the most recent message leaves no visible gap, so the sender also announces its latest number as
 //! a *checkpoint*, which anti-entropy keeps in sync.
-//!
-//! | file | subject |
-//! |---|---|
-//! | `publish` | outgoing messages: queueing, retransmission, acknowledgements, checkpoints |
-//! | `streams` | incoming messages: ordering, gaps, departed senders |
-//! | `missed` | when subscribers receive `Missed` |
 
-mod missed;
-mod publish;
-mod streams;
+mod missed; // when subscribers receive `Missed`
+mod publish; // outgoing messages: queueing, retransmission, acknowledgements, checkpoints
+mod streams; // incoming messages: ordering, gaps, departed senders
 
 use crate::content_log::ContentLog;
 use crate::context::Context;

@@ -1,21 +1,13 @@
 //! Authentication and replay protection. Every datagram passes through this component, in both
 //! directions.
-//!
-//! | file | subject |
-//! |---|---|
-//! | `inbound`, `outbound` | opens incoming datagrams and seals outgoing ones |
-//! | `replay` | rejects replayed datagrams; `name_map` stores its windows |
-//! | `rate_limits` | limits replies to unvalidated addresses |
-//! | `rejections` | counts and reports rejected datagrams |
-//! | `key_rotation` | changes the keys of all members |
 
-mod inbound;
-mod key_rotation;
-mod name_map;
-mod outbound;
-mod rate_limits;
-mod rejections;
-mod replay;
+mod inbound; // opens incoming datagrams
+mod key_rotation; // changes the keys of all members
+mod name_map; // stores the replay windows
+mod outbound; // seals outgoing datagrams
+mod rate_limits; // limits replies to unvalidated addresses
+mod rejections; // counts and reports rejected datagrams
+mod replay; // rejects replayed datagrams
 
 use std::time::Duration;
 

@@ -1,36 +1,26 @@
 //! Runs scenarios, either once or across many seeds and parameters.
-//!
-//! - `run` runs a scenario once and returns its `outcome`. `expect` compares the figures with the
-//!   expectations, and `error_log` collects errors that nodes log.
-//! - `sentences` describes the figures of the job and the service.
-//! - `formation` starts the cluster of a scenario, and `topology` builds its subnets.
-//! - `live` advances a run step by step and records its history.
-//! - `sweep` runs many seeds and grid points. `summary` aggregates their measurements, and
-//!   `targets` compares the result with the scenario's targets.
-//! - `shrink` minimizes failing scenarios. `swarm` generates random scenarios, and `swarm_subnets`
-//!   adds subnets to some of them. `swarm_false_downs` decides which may have false Downs.
 
-mod error_log;
-mod expect;
-mod formation;
-mod live;
+mod error_log; // collects the errors that nodes log
+mod expect; // compares the figures with the expectations
+mod formation; // starts the cluster of a scenario
+mod live; // advances a run step by step, and records its history
 #[cfg(test)]
 mod nat_tests;
-pub mod outcome;
-mod run;
-pub mod sentences;
+pub mod outcome; // the result of a run
+mod run; // runs a scenario once
+pub mod sentences; // describes the figures of the job and the service
 #[cfg(test)]
 mod service_address_tests;
-mod shrink;
-mod summary;
-mod swarm;
-mod swarm_false_downs;
-mod swarm_subnets;
-mod sweep;
-mod targets;
+mod shrink; // minimizes failing scenarios
+mod summary; // aggregates their measurements
+mod swarm; // generates random scenarios
+mod swarm_false_downs; // decides which random scenarios may have false Downs
+mod swarm_subnets; // adds subnets to some of them
+mod sweep; // runs many seeds and grid points
+mod targets; // compares a summary with the scenario's targets
 #[cfg(test)]
 mod tests;
-mod topology;
+mod topology; // builds its subnets
 
 pub use live::{Counts, HistoryPart, Live};
 pub use outcome::Point;

@@ -1,33 +1,23 @@
 //! Observers that check invariants, collect metrics and record a run's history.
 //!
-//! Most submodules implement [`Observer`](crate::world::Observer):
-//!
-//! - `event_order` and `resource_limits` check each node's events and resource usage.
-//! - `truth` has the rule for correct views. `judge` applies it throughout a run and collects
-//!   `detections`, and `convergence` applies it after the faults.
-//! - `deliveries` checks message delivery, and `views` checks that a cluster is complete.
-//! - `lone_node` checks what `publish` returns on a node without peers.
-//! - `invariants` checks events across nodes, and holds the run's `figures`.
-//! - `downs` attributes Down events to faults, and `traffic` counts datagrams.
-//! - `leadership` and `lookups` measure what the faults do to the job and to the service.
-//! - `recorder` keeps the history for the playground.
+//! Most submodules implement [`Observer`](crate::world::Observer).
 
-pub(crate) mod convergence;
-mod deliveries;
-mod detections;
-mod downs;
-mod event_order;
-mod figures;
-mod invariants;
-mod judge;
-mod leadership;
-mod lone_node;
-mod lookups;
-mod recorder;
-mod resource_limits;
-mod traffic;
-mod truth;
-pub(crate) mod views;
+pub(crate) mod convergence; // checks the views after the faults
+mod deliveries; // checks message delivery
+mod detections; // collects detection times
+mod downs; // attributes Down events to faults
+mod event_order; // checks the order of each node's events
+mod figures; // the measurements of a run
+mod invariants; // checks events across nodes
+mod judge; // applies that rule throughout a run
+mod leadership; // measures what the faults do to the job
+mod lone_node; // checks what `publish` returns on a node without peers
+mod lookups; // measures what the faults do to the service
+mod recorder; // keeps the history for the playground
+mod resource_limits; // checks each node's resource usage
+mod traffic; // counts datagrams
+mod truth; // the rule for correct views
+pub(crate) mod views; // checks that a cluster is complete
 
 pub(crate) use deliveries::Deliveries;
 pub(crate) use downs::{DownsByFault, Effect, Window};

@@ -1,22 +1,16 @@
 //! Scenario files, which describe a cluster, its faults and the expected results.
-//!
-//! - `model` defines [`Scenario`], its nodes and their settings.
-//! - `fault` and `partition` define faults, `expect` limits, `group` node selectors, and `subnet`
-//!   subnets.
-//! - `parse` parses a scenario and derives variants of it. `hints` explains a wrong fault.
-//! - `validate` and `subnet_rules` validate a scenario, and `key_path` looks up settings by path.
 
-mod expect;
-mod fault;
-mod group;
-mod hints;
-mod key_path;
-mod model;
-mod parse;
-mod partition;
-mod subnet;
-mod subnet_rules;
-pub(crate) mod validate;
+mod expect; // the limits that a run must meet
+mod fault; // the kinds of faults
+mod group; // selects nodes
+mod hints; // explains a fault that is written wrongly
+mod key_path; // looks up settings by their path
+mod model; // a scenario, its nodes and their settings
+mod parse; // parses a scenario, and derives variants of it
+mod partition; // the kinds of partitions
+mod subnet; // subnets and NATs
+mod subnet_rules; // the same for its subnets
+pub(crate) mod validate; // checks that a scenario makes sense
 
 pub use crate::conditions::{Answer, Burst, LateReplay, Latency, Link, Tcp};
 pub(crate) use expect::{AllowedEvent, CONVERGED, Limit, QUIET, WITHOUT_LEADER};

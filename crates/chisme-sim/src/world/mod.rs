@@ -3,44 +3,32 @@
 //!
 //! The world does not depend on scenarios, faults or checks. An [`Observer`] sees everything that
 //! happens in it.
-//!
-//! - This module contains the [`World`]. `event_loop` executes its events, `machines` changes
-//!   machines and links, `dns` answers lookups, `lifelines` simulates TCP connections, and
-//!   `preformed` starts large clusters.
-//! - `topology` models optional subnets and NATs, and `routing` sends datagrams through them.
-//! - `event` defines the entries of the `queue`. `network` decides whether and when a datagram
-//!   arrives. `quality` rates the links.
-//! - `host` is a machine with its `clock` and its process. The process runs a `member`.
-//!   `process_log` stores its outputs, and `view` rebuilds its member list from its events.
-//! - `candidates` and `calls` play the application: they campaign for a job, and look up a service.
-//! - `dissect` classifies datagrams, `hash` contains fast hashes, and `panics` attributes panics to
-//!   nodes.
 
-mod calls;
-mod candidates;
-mod clock;
-pub mod dissect;
-mod dns;
-mod event;
-mod event_loop;
-mod hash;
-mod host;
-mod host_probe;
-mod icmp_limit;
-mod lifelines;
-mod machines;
-mod member;
-mod network;
-pub(crate) mod panics;
-mod preformed;
-mod process_log;
-mod quality;
-mod queue;
-mod routing;
+mod calls; // plays an application that looks up a service
+mod candidates; // plays an application that campaigns for a job
+mod clock; // a machine's clocks
+pub mod dissect; // classifies datagrams
+mod dns; // answers lookups
+mod event; // the entries of the queue
+mod event_loop; // executes the events
+mod hash; // fast hashes
+mod host; // a machine and its process
+mod host_probe; // how a kernel answers a TCP probe
+mod icmp_limit; // a kernel's rate limit for ICMP errors
+mod lifelines; // simulates TCP connections
+mod machines; // changes machines and links
+mod member; // the node that a process runs
+mod network; // decides whether and when a datagram arrives
+pub(crate) mod panics; // attributes panics to nodes
+mod preformed; // starts large clusters
+mod process_log; // stores a process's outputs
+mod quality; // rates the links
+mod queue; // orders events by time
+mod routing; // sends datagrams through the topology
 #[cfg(test)]
 pub(crate) mod tests;
-mod topology;
-mod view;
+mod topology; // optional subnets and NATs
+mod view; // rebuilds a node's member list from its events
 
 use std::any::Any;
 use std::cell::OnceCell;

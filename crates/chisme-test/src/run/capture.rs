@@ -15,7 +15,7 @@ use tracing_subscriber::registry::LookupSpan;
 
 use crate::error::{Cause, Error};
 use crate::kernel::thread::{self, ThreadKind};
-use crate::memory::hosts::HostId;
+use crate::links::hosts::HostId;
 use crate::process::Process;
 use crate::world::lock;
 use crate::world::timeline::{Source, shorten};

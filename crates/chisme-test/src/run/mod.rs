@@ -20,12 +20,12 @@ use chisme_proto::Subject;
 
 use self::schedule::{Begun, Planned, Schedule};
 use self::supervisor::Supervisor;
-use crate::description::{Describe, Simulation};
 use crate::error::Cause;
 use crate::escape::Notice;
 use crate::host;
 use crate::kernel::thread::{self, Cpu, ThreadKind};
-use crate::memory::hosts::HostId;
+use crate::links::hosts::HostId;
+use crate::simulation::{Describe, Simulation};
 use crate::world::leases::{Holder, title};
 use crate::world::lock;
 use crate::world::recovery::Streak;

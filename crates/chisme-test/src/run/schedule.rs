@@ -13,8 +13,8 @@ use std::time::Duration;
 use chisme_proto::Subject;
 
 use crate::fault::{Address, Effect, Fault};
-use crate::memory::hosts::HostId;
-use crate::memory::state::LinkFaults;
+use crate::links::hosts::HostId;
+use crate::links::state::LinkFaults;
 use crate::world::leases::{Holder, title};
 use crate::world::lock;
 use crate::world::timeline::Source;

@@ -6,12 +6,12 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::tasks::{Tasks, Threads};
-use crate::description::Main;
 use crate::error::{Cause, Error, Result};
 use crate::fault::{Address, Effect};
-use crate::memory::hosts::HostId;
-use crate::memory::state::Power;
+use crate::links::hosts::HostId;
+use crate::links::state::Power;
 use crate::process::Process;
+use crate::simulation::Main;
 use crate::world::timeline::Source;
 use crate::world::{Role, TICK, World, lock};
 

@@ -11,11 +11,11 @@ use std::time::Duration;
 use self::draw::{Limits, Overlap, draw};
 use self::report::{Failure, print_notices};
 use self::shrink::shrink;
-use crate::description::Simulation;
 use crate::error::Cause;
 use crate::fault::{Fault, FaultKind};
 use crate::run::schedule::Planned;
 use crate::run::{Outcome, Profile, run};
+use crate::simulation::Simulation;
 use crate::world::Role;
 
 /// The environment variable that overrides the random seeds.

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::draw::AIMED_SENDS;
-use crate::description::Describe;
 use crate::error::Cause;
 use crate::fault::Address;
 use crate::run::schedule::{Aim, Begun, Moment, Planned};
 use crate::run::{Outcome, run};
+use crate::simulation::Describe;
 
 /// The maximum number of runs for shrinking one failure.
 const MAX_RUNS: usize = 300;

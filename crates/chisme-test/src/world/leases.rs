@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chisme::internal::platform::ReadRight;
 use chisme_proto::{Right, Subject};
 
-use crate::memory::hosts::HostId;
+use crate::links::hosts::HostId;
 
 /// A host that leads a job, or owns some keys of a service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -21,8 +21,8 @@ use self::timeline::{Breakdown, Line, Source, Timeline};
 use crate::error::Cause;
 use crate::escape::Notice;
 use crate::fault::Fault;
-use crate::memory::hosts::HostId;
-use crate::memory::state::SharedState;
+use crate::links::hosts::HostId;
+use crate::links::state::SharedState;
 
 /// How long a process runs before the next one gets its turn. TCP segments arrive between ticks.
 pub(crate) const TICK: Duration = Duration::from_millis(5);

@@ -2,40 +2,29 @@
 //!
 //! The driver waits, and then takes one [`turn`](Driver::turn), which is a series of [`Step`]s. A
 //! step passes inputs to the node, and the node's outputs are executed after each input.
-//!
-//! | module | subject |
-//! |---|---|
-//! | `datagrams`, `probes`, `tcp` | the main socket, the probes' own sockets, and lifelines |
-//! | `inbox`, `requests`, `answers` | calls from `Cluster` handles, until they are answered |
-//! | `service_guards`, `grants` | which guard holds a service, and what a candidacy may do |
-//! | `outputs` | what the node asks for |
-//! | `publishing` | snapshots and events for the handles |
-//! | `warnings`, `seed_warnings`, `strangers` | what to tell the operator, and how often |
-//! | `seed_lookups`, `cookie_saver` | work in the background |
-//! | `runtime_watch`, `freeze` | detect that the application has stalled, and pause the node |
 
-mod answers;
-mod cookie_saver;
-mod datagrams;
-mod freeze;
-mod grants;
-mod inbox;
-mod outputs;
-mod probe_waits;
-mod probes;
-pub(crate) mod publish_slots;
-mod publishing;
-pub(crate) mod request_queue;
-mod requests;
-mod runtime_watch;
-mod seed_lookups;
-mod seed_warnings;
-pub(crate) mod service_guards;
-mod stale;
-mod strangers;
-mod tcp;
-mod timer;
-mod warnings;
+mod answers; // the calls that wait for an answer
+mod cookie_saver; // saves a rotated cookie in the background
+mod datagrams; // the main socket
+mod freeze; // pauses the node meanwhile
+mod grants; // what a candidacy may do
+mod inbox; // receives the calls from `Cluster` handles
+mod outputs; // executes what the node asks for
+mod probe_waits; // waits for a kernel's answer to a probe
+mod probes; // the probes' own sockets
+pub(crate) mod publish_slots; // limits the number of messages in flight
+mod publishing; // snapshots and events for the handles
+pub(crate) mod request_queue; // the bounded queue from the handles to the driver
+mod requests; // executes these calls
+mod runtime_watch; // detects that the application has stalled
+mod seed_lookups; // resolves seeds in the background
+mod seed_warnings; // the same for seeds that do not answer
+pub(crate) mod service_guards; // which guard holds a service
+mod stale; // recognises datagrams that have waited during a pause
+mod strangers; // the same for datagrams from outside the cluster
+mod tcp; // lifelines
+mod timer; // wakes the driver for the node's timeouts
+mod warnings; // which lasting conditions to report, and how often
 
 use std::io;
 use std::net::SocketAddr;

@@ -3,23 +3,15 @@
 //! Each member being checked has one [`Verification`], a state machine driven by [`Evidence`] and
 //! deadlines. An answer from the member ends the verification.
 //!
-//! - `state`: the states, transitions and deadlines, which make up all of the decision logic.
-//! - `probing`: how often a member is probed in each state.
-//! - `retransmission`: probe retransmission and relay selection.
-//! - `ping`: retransmission of foca's Ping.
-//! - `host_probe`: whether a suspect's host is up.
-//! - `rtt`: round-trip time estimates.
-//! - `latency`: the warning for latencies too high for the settings.
-//!
 //! This file stores the verifications and drives their timer.
 
-mod host_probe;
-mod latency;
-mod ping;
-mod probing;
-mod retransmission;
-mod rtt;
-mod state;
+mod host_probe; // whether a suspect's host is up
+mod latency; // the warning for latencies too high for the settings
+mod ping; // retransmission of foca's Ping
+mod probing; // how often a member is probed in each state
+mod retransmission; // probe retransmission and relay selection
+mod rtt; // round-trip time estimates
+mod state; // the states, transitions and deadlines: all of the decision logic
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

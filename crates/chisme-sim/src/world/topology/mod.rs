@@ -4,16 +4,10 @@
 //! Without a [`Topology`], the network is flat: every machine can reach every address. A topology
 //! decides which machine receives a datagram, and which source address it sees. In both cases, the
 //! [`SimNetwork`](super::SimNetwork) then decides whether and when the datagram arrives.
-//!
-//! - This module defines the [`Topology`], which holds all interfaces and computes each datagram's
-//!   [`Route`].
-//! - `subnet` defines subnets, address allocation and per-machine NATs.
-//! - `flows` is the NAT table, which translates a datagram's [`Ends`].
-//! - `balancer` forwards each new flow from a virtual address to a random backend.
 
-mod balancer;
-mod flows;
-mod subnet;
+mod balancer; // forwards each new flow from a virtual address to a random backend
+mod flows; // the NAT table
+mod subnet; // subnets, address allocation and each machine's NAT
 #[cfg(test)]
 mod tests;
 

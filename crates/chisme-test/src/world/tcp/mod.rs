@@ -1,7 +1,7 @@
 //! TCP as the kernels of all hosts see it: reliable byte streams over the simulated network.
 //!
 //! A segment stays in its sender's outbox until it has arrived. So a fault delays data, and does
-//! not lose or reorder it. `tests/testkit/simulation/tcp.rs` compares the behaviour with Linux.
+//! not lose or reorder it. `tests/kit/processes/tcp.rs` compares the behaviour with Linux.
 
 mod socket;
 
@@ -14,8 +14,8 @@ use std::time::Duration;
 use self::socket::{Queued, Segment, Socket, State};
 pub use self::socket::{Readiness, Settings};
 use super::TICK;
-use crate::memory::hosts::{HostId, Hosts};
-use crate::memory::state::State as Network;
+use crate::links::hosts::{HostId, Hosts};
+use crate::links::state::State as Network;
 
 /// The maximum number of connections that wait to be accepted, as with tokio's `TcpListener`.
 const BACKLOG: usize = 128;

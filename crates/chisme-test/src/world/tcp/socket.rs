@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::io::ReadBuf;
 
-use crate::memory::hosts::HostId;
+use crate::links::hosts::HostId;
 
 /// The size of the send buffer, and the level at which the receive buffer takes no more.
 const BUFFER_BYTES: usize = 256 * 1024;

@@ -1,22 +1,16 @@
 //! All OS-specific code. No other module in this crate checks the target OS.
 //!
-//! | module | compiled for | provides |
-//! |---|---|---|
-//! | `linux` | Linux | optional kernel features: timerfd, netlink, half-open connections |
-//! | `portable` | other systems | the same items, which report that the feature is missing |
-//! | `unix`, `windows` | each family | signals, uptime, host name, name servers, socket errors |
-//!
 //! `--cfg chisme_portable` selects `portable` on Linux, so that tests can run the code that macOS
 //! uses.
 
 #[cfg(all(target_os = "linux", not(chisme_portable)))]
-mod linux;
+mod linux; // optional kernel features: timerfd, netlink, half-open connections
 #[cfg(any(not(target_os = "linux"), chisme_portable))]
-mod portable;
+mod portable; // the same items, which report that the feature is missing
 #[cfg(unix)]
-mod unix;
+mod unix; // signals, uptime, host name, name servers and socket errors
 #[cfg(windows)]
-mod windows;
+mod windows; // the same for Windows
 
 #[cfg(all(target_os = "linux", not(chisme_portable)))]
 use linux as kernel;

@@ -1,4 +1,0 @@
-//! What needs a certain operating system.
-
-#[cfg(all(unix, feature = "postgres"))]
-pub mod postgres;

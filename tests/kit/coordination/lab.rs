@@ -1,0 +1,356 @@
+//! A harness of simulated processes that compete for one job and for one service's keys, with a
+//! mutual exclusion checker.
+//!
+//! Instead of sampling, the checker runs whenever a process starts work or is notified of an
+//! ownership change, so it catches even the shortest overlap.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use chisme::{Cluster, Job, Leader, Owners, Quorum, Service, Term};
+use chisme_sim::{few_seeds, millis, secs};
+use chisme_test::Network;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use crate::HOSTS;
+
+const STEP: Duration = millis(10);
+
+/// How long before its deadline a worker stops. The margin is needed because timers round up to
+/// whole milliseconds.
+const TIMER_SLACK: Duration = millis(2);
+
+pub(super) const KEYS: u8 = 16;
+
+pub(super) struct Lab {
+    pub(super) network: Network,
+    pub(super) processes: BTreeMap<&'static str, Process>,
+    /// Job tasks that may still be winding down after their node has left.
+    stopping: Vec<JoinSet<()>>,
+    checker: Checker,
+}
+
+pub(super) struct Process {
+    pub(super) cluster: Cluster,
+    job: JoinSet<()>,
+    key_watcher: JoinSet<()>,
+    resign: Arc<Notify>,
+}
+
+/// The configuration of a simulated process.
+#[derive(Clone)]
+pub(super) struct Spec {
+    /// The part of the node name before the `@`.
+    pub(super) name: String,
+    pub(super) quorum: Quorum,
+    pub(super) clock_rate: f64,
+    pub(super) job: Option<JobApi>,
+    pub(super) service: Option<Service>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum JobApi {
+    Lead,
+    Candidacy,
+}
+
+impl Spec {
+    pub(super) fn candidate(quorum: impl Into<Quorum>) -> Self {
+        let name = "web".to_owned();
+        Self {
+            name,
+            quorum: quorum.into(),
+            clock_rate: 1.0,
+            job: Some(JobApi::Lead),
+            service: None,
+        }
+    }
+
+    pub(super) fn instance(quorum: impl Into<Quorum>) -> Self {
+        Self { job: None, service: Some(Service::new("carts", 80)), ..Self::candidate(quorum) }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    /// The work stops and then the node leaves.
+    Graceful,
+    /// The node leaves while the work is still running.
+    Leave,
+    Kill,
+    PowerOff,
+}
+
+/// Checks that the application never observes two leaders, or two owners of a key, at the same
+/// time.
+#[derive(Clone, Default)]
+struct Checker(Arc<Mutex<Observed>>);
+
+#[derive(Default)]
+pub(super) struct Observed {
+    /// The hosts currently running the job, by term.
+    working: BTreeMap<Term, &'static str>,
+    owners: BTreeMap<&'static str, Owners>,
+    pub(super) terms: Vec<Term>,
+    pub(super) violations: Vec<String>,
+}
+
+/// A guard that marks the job as running until it is dropped.
+struct Work(Checker, Term);
+
+impl Drop for Work {
+    fn drop(&mut self) {
+        self.0.lock().working.remove(&self.1);
+    }
+}
+
+impl Checker {
+    fn lock(&self) -> MutexGuard<'_, Observed> {
+        self.0.lock().expect("no task panics")
+    }
+
+    fn begin_work(&self, host: &'static str, term: Term) -> Work {
+        let mut observed = self.lock();
+        if let Some(other) = observed.working.values().next() {
+            let violation = format!("two leaders: {host} and {other}");
+            observed.violations.push(violation);
+        }
+        if observed.terms.last() >= Some(&term) {
+            observed.violations.push(format!("the term {term} of {host} has not grown"));
+        }
+        observed.terms.push(term);
+        observed.working.insert(term, host);
+        Work(self.clone(), term)
+    }
+
+    fn check_owners(&self) {
+        let mut observed = self.lock();
+        for key in 0..KEYS {
+            let hosts = observed.owners_of(key);
+            if hosts.len() > 1 {
+                observed.violations.push(format!("two owners of key {key}: {hosts:?}"));
+            }
+        }
+    }
+}
+
+impl Observed {
+    fn owners_of(&self, key: u8) -> Vec<&'static str> {
+        let owning = self.owners.iter().filter(|(_, owners)| owners.owns([key]));
+        owning.map(|(host, _)| *host).collect()
+    }
+}
+
+impl Lab {
+    pub(super) fn new(seed: u64) -> Self {
+        let network = Network::new(seed);
+        HOSTS.iter().for_each(|host| drop(network.host(host)));
+        let (processes, stopping, checker) = Default::default();
+        Self { network, processes, stopping, checker }
+    }
+
+    /// Starts a process on each of the first `count` hosts.
+    pub(super) async fn of(seed: u64, count: usize, spec: &Spec) -> Self {
+        let mut lab = Self::new(seed);
+        for host in &HOSTS[..count] {
+            lab.start(host, spec).await;
+        }
+        lab
+    }
+
+    pub(super) async fn with_leader(seed: u64, count: usize, quorum: impl Into<Quorum>) -> Self {
+        let lab = Self::of(seed, count, &Spec::candidate(quorum)).await;
+        lab.wait_for_leader().await;
+        lab
+    }
+
+    pub(super) async fn start(&mut self, host: &'static str, spec: &Spec) {
+        let mut builder = Cluster::builder(format!("{}@{host}", spec.name));
+        for seed in HOSTS {
+            builder = builder.seed(seed);
+        }
+        let builder = builder.run_on(self.network.host_with_clock_rate(host, spec.clock_rate));
+        let cluster = builder.cookie(chisme_test::cookie()).start().await.expect("start the node");
+
+        let (job, key_watcher, resign) = Default::default();
+        let mut process = Process { cluster: cluster.clone(), job, key_watcher, resign };
+        if let Some(service) = spec.service.clone() {
+            let owners = cluster.own_keys(service, spec.quorum).await.expect("valid arguments");
+            self.observed().owners.insert(host, owners.clone());
+            let checker = self.checker.clone();
+            process.key_watcher.spawn(async move {
+                while owners.changed().await.is_ok() {
+                    checker.check_owners();
+                }
+            });
+        }
+        if let Some(api) = spec.job {
+            let worker =
+                Worker { host, checker: self.checker.clone(), resign: Arc::clone(&process.resign) };
+            process.job.spawn(worker.run(cluster, spec.quorum, api));
+        }
+        self.processes.insert(host, process);
+    }
+
+    pub(super) async fn end(&mut self, host: &'static str, how: End) {
+        let mut process = self.processes.remove(host).expect("the process is running");
+        match how {
+            End::Kill => self.network.kill(host),
+            End::PowerOff => self.network.power_off(host),
+            End::Leave => {
+                process.cluster.leave().await;
+                self.stopping.push(std::mem::take(&mut process.job));
+            }
+            End::Graceful => {}
+        }
+        self.observed().owners.remove(host);
+        process.job.shutdown().await;
+        process.key_watcher.shutdown().await;
+        if how == End::Graceful {
+            process.cluster.leave().await;
+        }
+        process.cluster.stop().await;
+    }
+
+    /// Makes the process on `host` stop working and drop its leader guard, if it is the leader.
+    pub(super) fn resign(&self, host: &str) {
+        self.processes[host].resign.notify_waiters();
+    }
+
+    pub(super) fn observed(&self) -> MutexGuard<'_, Observed> {
+        self.checker.lock()
+    }
+
+    pub(super) fn leader(&self) -> Option<&'static str> {
+        self.observed().working.values().next().copied()
+    }
+
+    /// Returns all hosts with a running process, except `host`.
+    pub(super) fn others(&self, host: &str) -> Vec<&'static str> {
+        self.processes.keys().copied().filter(|other| *other != host).collect()
+    }
+
+    pub(super) fn job_on(&self, host: &str) -> Job {
+        self.processes[host].cluster.jobs().remove(0)
+    }
+
+    pub(super) fn owners_on(&self, host: &str) -> Owners {
+        self.observed().owners[host].clone()
+    }
+
+    pub(super) fn owners_of(&self, key: u8) -> Vec<&'static str> {
+        self.observed().owners_of(key)
+    }
+
+    /// Waits until there is a leader and returns the time taken.
+    pub(super) async fn wait_for_leader(&self) -> Duration {
+        self.wait_until("a process leads", || self.leader().is_some()).await
+    }
+
+    /// Waits until every key has an owner and returns the time taken.
+    pub(super) async fn wait_for_owners(&self) -> Duration {
+        let is_complete = || (0..KEYS).all(|key| !self.owners_of(key).is_empty());
+        self.wait_until("each key has an owner", is_complete).await
+    }
+
+    pub(super) async fn wait_until(&self, what: &str, condition: impl Fn() -> bool) -> Duration {
+        let start = Instant::now();
+        while !condition() {
+            assert!(start.elapsed() < secs(120), "expected that {what}");
+            sleep(STEP).await;
+        }
+        start.elapsed()
+    }
+}
+
+impl Drop for Lab {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            let violations = std::mem::take(&mut self.observed().violations);
+            assert!(violations.is_empty(), "{violations:#?}");
+        }
+    }
+}
+
+/// Runs the job while its node is the leader. After losing leadership, it keeps working for the
+/// whole permitted `stop_time`.
+struct Worker {
+    host: &'static str,
+    checker: Checker,
+    resign: Arc<Notify>,
+}
+
+impl Worker {
+    async fn run(self, cluster: Cluster, quorum: Quorum, api: JobApi) {
+        match api {
+            JobApi::Lead => {
+                while let Ok(leader) = cluster.lead("job", quorum).await {
+                    self.work(leader).await;
+                }
+            }
+            JobApi::Candidacy => {
+                let Ok(candidacy) = cluster.candidacy("job", quorum).await else { return };
+                while let Ok(leader) = candidacy.elected().await {
+                    self.work(leader).await;
+                }
+            }
+        }
+    }
+
+    async fn work(&self, leader: Leader) {
+        let _work = self.checker.begin_work(self.host, leader.term());
+        tokio::select! {
+            biased;
+            () = leader.lost() => sleep(leader.stop_time() - TIMER_SLACK).await,
+            () = self.resign.notified() => {}
+        }
+    }
+}
+
+/// Returns an offset into the 400 ms renewal cycle of the default lease. Even a few consecutive
+/// random seeds cover the whole cycle, including the worst case of a crash just after a renewal.
+pub(super) fn renewal_phase(seed: u64) -> Duration {
+    millis(seed % 400 * 157 % 400)
+}
+
+/// A guard that holds a random seed. If the test panics, it prints the command to replay that seed.
+struct Replay(u64);
+
+impl Drop for Replay {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("{}", replay_command(self.0));
+        }
+    }
+}
+
+fn replay_command(seed: u64) -> String {
+    let test = std::thread::current().name().unwrap_or("coordination").to_owned();
+    format!("again: CHISME_SIM_SEED={seed} cargo test --test kit {test} -- --include-ignored")
+}
+
+/// Runs `test` in virtual time once per random seed and returns the sorted `(result, seed)` pairs.
+pub(super) fn for_seeds<T: Ord>(few: u64, test: impl AsyncFn(u64) -> T) -> Vec<(T, u64)> {
+    let mut results = Vec::new();
+    for seed in few_seeds(few, 5 * few) {
+        let _replay = Replay(seed);
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_time().start_paused(true).build().expect("a runtime");
+        results.push((runtime.block_on(test(seed)), seed));
+    }
+    results.sort();
+    results
+}
+
+/// Prints the median and maximum of `times`, and asserts that the maximum does not exceed `limit`.
+/// `times` must be sorted.
+#[track_caller]
+pub(super) fn expect_at_most(what: &str, times: &[(Duration, u64)], limit: Duration) {
+    let (median, _) = times[times.len() / 2];
+    let (worst, seed) = times[times.len() - 1];
+    println!("{what}: median {median:?}, worst {worst:?}, limit {limit:?}, {} seeds", times.len());
+    assert!(worst <= limit, "{what}: {worst:?}; {}", replay_command(seed));
+}

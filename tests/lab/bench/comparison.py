@@ -1,0 +1,141 @@
+"""Compares several membership systems in one run, at the same cluster size."""
+
+import random
+import time
+from concurrent.futures import ThreadPoolExecutor
+from signal import SIGCONT, SIGSTOP
+
+from bench.detection import crash_times, time_healing
+from testbed import sandbox
+from testbed.network import LOCAL, loss_rule
+from bench.resources import rates
+from bench.results import Results, percentile
+from bench.systems import Cluster
+
+# The shortest partition. Erlang needs up to 75 s to notice one, and every system must have noticed
+# it before it heals.
+PARTITION_SECONDS = 90
+# A multiple of the systems' periodic tasks, such as Erlang's ticks and Serf's push/pull.
+IDLE_SECONDS = 120
+LOSS_PERCENT = 30
+LOSS_SECONDS = 60
+PAUSE_SECONDS = 6
+# How long a false report may lag behind the fault that caused it.
+AFTERMATH_SECONDS = 5
+
+
+def compare(systems, nodes, victims, partitions, settle):
+    """Measures each system's idle cost, failure detection, false downs and recovery.
+
+    Except for packet loss, each measurement runs for all systems at the same time, so that all see
+    the same machine load.
+
+    Every cluster has its own network, and first runs for SETTLE seconds without faults, in which
+    an adaptive detector such as chitchat's learns the heartbeat intervals.
+    """
+    # Each measurement, after the seconds between the starts of two systems. Packet loss can cause
+    # storms of reconnections, which would starve the other systems.
+    measurements = [
+        (0, idle_cost, nodes, settle),
+        (0, detection, nodes, settle, "kill", victims),
+        (0, detection, nodes, settle, "stop", victims),
+        (0, detection, nodes, settle, "hang", victims),
+        (0, pauses, nodes, settle, victims),
+        (LOSS_SECONDS + AFTERMATH_SECONDS, packet_loss, nodes, settle),
+        *[(0, healing, nodes)] * partitions,
+    ]
+    samples = {}
+    for stagger, measure, *arguments in measurements:
+        runs = {}
+        with ThreadPoolExecutor(len(systems)) as pool:
+            for label, system in systems:
+                runs[label] = pool.submit(sandbox.run, measure, system, *arguments)
+                time.sleep(stagger)
+        for label, run in runs.items():
+            for name, values in run.result().items():
+                print(f"{label} {name}: {summarize(name, values)}")
+                samples.setdefault((label, name), []).extend(values)
+
+    figures = {"nodes": nodes}
+    for (label, name), values in samples.items():
+        figures[f"{label} {name}"] = summarize(name, values)
+    return Results(figures)
+
+
+def settled(system, nodes, seconds):
+    cluster = Cluster.form(system, nodes)
+    time.sleep(seconds)
+    cluster.wait_until_complete()
+    return cluster
+
+
+def idle_cost(system, nodes, settle):
+    cluster = settled(system, nodes, settle)
+    LOCAL.set_rules(["counter"])
+    sent, cpu = rates([LOCAL.counted_bytes, cluster.cpu_seconds], IDLE_SECONDS)
+    assert cluster.is_complete(), "the cluster has lost members"
+    return {
+        "sent": [sent / nodes],
+        "cpu": [1000 * cpu / nodes],
+        "private": [node.process.private_kib() / 1024 for node in cluster],
+        "resident": [node.process.resident_kib() / 1024 for node in cluster],
+    }
+
+
+def detection(system, nodes, settle, fault, victims):
+    cluster = settled(system, nodes, settle)
+    # Restarted victims do not observe, because their detectors have not settled.
+    return {fault: crash_times(cluster, fault, victims, observers=list(cluster))}
+
+
+def pauses(system, nodes, settle, victims):
+    """Pauses one process after another, and notes whether any node reports it down."""
+    cluster = settled(system, nodes, settle)
+    reported = []
+    for victim in random.sample(list(cluster), victims):
+        before = cluster.count_downs(victim.name)
+        victim.process.send_signal(SIGSTOP)
+        time.sleep(PAUSE_SECONDS)
+        victim.process.send_signal(SIGCONT)
+        time.sleep(AFTERMATH_SECONDS + random.random())
+        reported.append(cluster.count_downs(victim.name) > before)
+        cluster.wait_until_complete()
+    return {"pause": reported}
+
+
+def packet_loss(system, nodes, settle):
+    """Counts the false downs that all nodes together report for a minute of packet loss."""
+    cluster = settled(system, nodes, settle)
+    before = cluster.count_downs()
+    LOCAL.set_rules([loss_rule(LOSS_PERCENT)])
+    time.sleep(LOSS_SECONDS)
+    LOCAL.set_rules([])
+    time.sleep(AFTERMATH_SECONDS)
+    return {"loss": [cluster.count_downs() - before]}
+
+
+def healing(system, nodes):
+    # Vary the duration, so that the partition does not end in phase with a reconnection timer.
+    return {"heal": [time_healing(system, nodes, PARTITION_SECONDS + random.uniform(0, 30))]}
+
+
+# The unit of each figure, and how many significant digits its samples support.
+FORMATS = {
+    "kill": (" s", 1),
+    "stop": (" s", 2),
+    "hang": (" s", 2),
+    "heal": (" s", 1),
+    "loss": ("", 1),
+    "sent": (" B/s", 2),
+    "cpu": (" ms/s", 1),
+    "private": (" MiB", 2),
+    "resident": (" MiB", 2),
+}
+
+
+def summarize(name, values):
+    if name == "pause":
+        return f"{sum(values)} of {len(values)}"
+    unit, digits = FORMATS[name]
+    rounded = float(f"{percentile(values, 50):.{digits}g}")
+    return f"{rounded:,g}{unit}"

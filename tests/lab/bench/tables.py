@@ -1,0 +1,183 @@
+#!/usr/bin/env python3
+"""Writes benchmark results into the README and the book, as whole tables with today's date.
+
+    tables.py FIGURES TABLE...    FIGURES is a file of `NAME = VALUE` lines
+
+Each table replaces the text between `<!-- table: TABLE -->` and `<!-- end of table -->`.
+"""
+
+import re
+import sys
+from datetime import date
+from decimal import Decimal
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[3]
+PAGES = [ROOT / "README.md", ROOT / "crates/chisme-book/src/explanation/benchmarks.md"]
+
+# The README has each system with its defaults. The book also has the tuned systems and the agent.
+MAIN_SYSTEMS = {
+    "chisme": "chisme",
+    "kinship": "[kinship](https://github.com/bytevader/kinship) 0.5",
+    "chitchat": "[chitchat](https://github.com/quickwit-oss/chitchat) 0.13",
+    "Serf": "[Serf](https://github.com/hashicorp/serf) 0.8.2 (2019)",
+    "Erlang": "[Erlang/OTP](https://www.erlang.org/doc/system/distributed.html) 25",
+}
+SYSTEMS = [
+    *["chisme", "chisme, tuned"],
+    *["kinship", "kinship, tuned", "kinship, fast probes"],
+    *["chitchat", "chitchat, tuned"],
+    *["Serf", "Serf, tuned"],
+    *["Erlang", "Erlang, tuned"],
+    "chisme agent",
+]
+
+DETECTION_HEADER = (
+    "| System | Process crash | Dead host | Hung process (SIGSTOP)"
+    " | False downs at 30% loss | 6 s pause reported down | Partition healed | Idle traffic |"
+)
+DETECTION_CELLS = "{kill} | {stop:timeout} | {hang:timeout} | {loss} | {pause} | {heal} | {sent}"
+
+
+def row(label, cells, title=None):
+    """Builds a row of one label's figures: `Serf` and `{cpu}` give `| Serf | {Serf cpu} |`."""
+    return f"| {title or label} | " + cells.replace("{", f"{{{label} ") + " |"
+
+
+def capacity(*sizes):
+    cells = (
+        "{sent_at_rest} | {datagrams_peak} | {dead_host.p50}, {dead_host.max} | {process_crash}"
+        " | {tag_change} | {start} | {restart.sent} | {restart.false_downs}"
+    )
+    return [
+        "| Members | Idle traffic | Peak datagrams/s | Dead host: p50, max | Process crash"
+        " | Tag change | Cold start | Rolling restart traffic | False downs |",
+        "|---:|---|---|---|---|---|---|---|---|",
+        *[row(size, cells) for size in sizes],
+    ]
+
+
+def callers(cells):
+    deployments = ["rolling restart", "instance added"]
+    events = [*deployments, "crash", "dead host", "partition", "SIGSTOP", "deadlock"]
+    return [row(f"{event}, {size} instances", cells) for size in [5, 2] for event in events]
+
+
+def two_digits(number):
+    return f"{float(f'{number:.2g}'):,g}"
+
+
+def timeout(seconds):
+    """Rounds a detection time. Medians of the longer ones vary by most of a second between runs."""
+    return str(round(seconds) if seconds >= 3 else round(seconds, 1))
+
+
+ROUNDINGS = {"two_digits": two_digits, "timeout": timeout}
+
+# The lines of each table. `{NAME}` stands for the value of a figure, and `{NAME:ROUNDING}` rounds
+# it. Only the tables are rounded, so that targets are checked against the measured values.
+TABLES = {
+    "callers": [
+        "| Event | Last failed request | In the worst run | Failed requests |",
+        "|---|--:|--:|--:|",
+        *callers("{last_failure} | {last_failure.max} | {failed}"),
+    ],
+    "callers-keys": [
+        "| Event | Failed requests with a key | Last failed request"
+        " | Key without an owner: median, worst | Job without a leader |",
+        "|---|--:|--:|--:|--:|",
+        *callers(
+            "{failed_keyed} | {last_keyed_failure} | {key_gap}, {key_gap.max} | {leader_gap}"
+        ),
+    ],
+    "comparison-summary": [
+        DETECTION_HEADER,
+        "|---|--:|--:|--:|--:|--:|--:|--:|",
+        *[row(system, DETECTION_CELLS, title) for system, title in MAIN_SYSTEMS.items()],
+    ],
+    "comparison": [
+        DETECTION_HEADER + " Idle CPU | Memory: private, resident |",
+        "|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|",
+        *[
+            row(system, DETECTION_CELLS + " | {cpu} | {private}, {resident}")
+            for system in SYSTEMS
+        ],
+    ],
+    "node-cost": [
+        "| Measurement | Result | Target |",
+        "|---|---|---|",
+        "| Idle CPU of the library | {library cpu_ratio} | 1.05, plus 0.05 for noise |",
+        "| Private memory of the library | {library private} | 1.0 MiB |",
+        "| Idle traffic | {idle 128 sent} | 300 B/s |",
+        "| Process crash known to all: p50, p99 | {kill 128 p50:two_digits},"
+        " {kill 128 p99:two_digits} | |",
+        "| Datagrams for one crash, in the whole cluster | {kill 128 datagrams:two_digits} | |",
+        "| `select::owner` among 1,000 instances | {lookup select_owner:two_digits} | |",
+        "| `Owners::owner` among 10 owners | {lookup owner:two_digits} | |",
+        "| Listing 1,000 instances | {lookup instances:two_digits} | |",
+    ],
+    "catalog": [
+        "| Service names | Share of a core | Resident memory | Longest time from a change to DNS |",
+        "|---|---|---|---|",
+        "| 100 | {catalog 100 cpu} | {catalog 100 resident} | {catalog 100 change_in_dns.max} |",
+        "| 10 | {catalog 10 cpu} | {catalog 10 resident} | {catalog 10 change_in_dns.max} |",
+    ],
+    "queries": [
+        "| Work | CPU time of the agent |",
+        "|---|--:|",
+        "| One change of a service with 1,000 instances: 1 watcher, 20 watchers"
+        " | {queries change.1}, {queries change.20} |",
+        "| The same health query again, with no change | {queries same_query} |",
+        "| One heartbeat with a new note: among 10, 300 watched local services"
+        " | {queries heartbeat.10}, {queries heartbeat.300} |",
+        "| An empty `/v1/health/state/critical` among 2,100 instances: again, after a change"
+        " | {queries critical}, {queries critical.changed} |",
+    ],
+    "capacity": capacity(3, 32, 128, 512),
+    "capacity-10000": capacity(10000),
+    "crowd": [
+        "| Join time | Memory | Idle CPU | Idle traffic | One join or leave every | CPU under churn"
+        " | Traffic under churn |",
+        "|---|---|---|---|---|---|---|",
+        "| {agent join} | {agent churn.memory} | {agent rest.cpu} | {agent rest.sent}"
+        " | {agent churn.every} | {agent churn.cpu} | {agent churn.sent} |",
+    ],
+}
+
+
+def cell(placeholder, figures):
+    name, _, rounding = placeholder.partition(":")
+    if not rounding:
+        return figures[name]
+    number, space, unit = figures[name].partition(" ")
+    return ROUNDINGS[rounding](Decimal(number)) + space + unit
+
+
+def write_table(name, figures):
+    table = re.sub(r"\{(.+?)\}", lambda found: cell(found[1], figures), "\n".join(TABLES[name]))
+    start = f"<!-- table: {name} -->"
+    end = "<!-- end of table -->"
+    pages = [page for page in PAGES if start in page.read_text()]
+    if not pages:
+        sys.exit(f"no page contains {start}")
+    for page in pages:
+        before, rest = page.read_text().split(start)
+        _, after = rest.split(end, 1)
+        page.write_text(f"{before}{start}\n\n{table}\n\nMeasured on {date.today()}.\n\n{end}{after}")
+    print(table)
+
+
+def main():
+    if len(sys.argv) < 3:
+        sys.exit(__doc__)
+    lines = Path(sys.argv[1]).read_text().splitlines()
+    figures = dict(line.split(" = ") for line in lines)
+    for name in sys.argv[2:]:
+        try:
+            write_table(name, figures)
+        except KeyError as missing:
+            sys.exit(f"cannot write the table {name}: {missing} is unknown. The figures are: {figures}")
+
+
+if __name__ == "__main__":
+    main()

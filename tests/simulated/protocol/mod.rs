@@ -1,8 +1,0 @@
-//! Protocol tests in simulated clusters.
-
-mod conversations;
-mod data;
-mod detection;
-mod fixtures;
-mod membership;
-mod security;
