@@ -64,6 +64,10 @@ install_test_tools() {
         prometheus victoria-metrics faketime e2fsprogs
 }
 
+require_docker() {
+    "${as_root[@]}" docker info >/dev/null || { echo "the container test needs a running Docker engine" >&2; exit 1; }
+}
+
 install_cargo_deny() {
     cargo deny --version 2>/dev/null || install_requirements
 }

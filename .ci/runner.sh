@@ -2,7 +2,8 @@
 # this file in the repository root.
 #
 # Each job is a bash script whose first line is a comment stating its purpose. Jobs can call the
-# functions in this file and lib.sh. A failed job does not stop the remaining jobs.
+# functions in this file and lib.sh. A failed job does not stop the remaining jobs, unless
+# $stop_at_first_failure is set.
 #
 # Jobs run in the order of their file names, and a prefix such as `01-` is not part of a job's name.
 # If a job has a line "# Runs in the background", the jobs after it do not wait for it.
@@ -102,10 +103,9 @@ start_job() {
     background+=("$!")
 }
 
-clean_up() {
+stop_background() {
     local group
     for group in "${background[@]}"; do kill -- "-$group" 2>/dev/null || true; done
-    rm -rf "$logs"
 }
 
 mapfile -t all < <(ls "$jobs" | sed 's/^[0-9][0-9]-//')
@@ -128,14 +128,19 @@ done
 install_missing gcc libc6-dev
 logs=$(mktemp -d)
 background=()
-trap clean_up EXIT
+trap 'stop_background; rm -rf "$logs"' EXIT
 for job in "$@"; do
-    if [ $# -gt 1 ] && grep -q '^# Runs in the background' "$(file_of "$job")"; then start_job; else run_job; fi
+    if [ $# -gt 1 ] && grep -q '^# Runs in the background' "$(file_of "$job")"; then
+        start_job
+        continue
+    fi
+    run_job
+    if [ -n "${stop_at_first_failure:-}" ] && grep -q "^$job  *FAILED " "$logs/summary"; then stop_background; break; fi
 done
 wait
 background=()
 find "$logs" -name '*.log' -exec cat {} +
 step summary
 cat "$logs/summary"
-# A background job that was killed has no line in the summary.
+# A job that has not finished has no line in the summary.
 [ "$(grep -cv ' FAILED ' "$logs/summary")" -eq $# ]

@@ -1,6 +1,6 @@
 # Plots the time to detect a dead host against false downs, as an SVG on stdout.
 #
-#   gnuplot -c comparison.gnuplot FIGURES     FIGURES has the output of `run compare`
+#   gnuplot -c comparison.gnuplot FIGURES     FIGURES has the output of `run bench compare`
 
 # Returns the number of a figure, without its unit.
 figure(name) = real(system(sprintf("sed -n 's/^%s = //p' '%s' | tr -cd '0-9.'", name, ARG1)))

@@ -202,7 +202,7 @@ fn replay(text: &str) -> String {
 
 #[test]
 fn conversations_match_their_files() {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("protocol/conversations");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("conversations");
     let entries = std::fs::read_dir(&dir).expect("the folder is there");
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("readable").path()).collect();
     files.retain(|file| file.extension().is_some_and(|extension| extension == "txt"));

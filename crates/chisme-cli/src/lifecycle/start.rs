@@ -105,7 +105,6 @@ async fn run_node(
     let configuration = configuration(&settings)?;
     let cookie_state = CookieState::new(cookies.primary.clone(), cookies.accepted.clone());
     cookie_state.log_origins();
-    let token_file = open_token_file(&settings).await;
     let http = bind_http(&settings)?;
     let dns = dns::Server::bind(&settings).await?;
     let runtime_dir = settings.args.runtime_dir.clone();
@@ -154,7 +153,7 @@ async fn run_node(
         origins,
         cookie_file: Arc::clone(&cookies.file),
         reload,
-        token_file,
+        token_file: open_token_file(&settings).await,
     };
     let state = AgentState::new(cluster, registry.clone(), setup);
     report_ready(&state, stdout.as_ref());

@@ -21,7 +21,7 @@ class Programs:
 
 @dataclass(frozen=True)
 class Options:
-    """The settings for one chaos test run. See `run --help` for details."""
+    """The settings for one chaos test run. See `run chaos --help` for details."""
 
     seed: int
     seconds: float

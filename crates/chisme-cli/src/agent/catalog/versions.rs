@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_without_a_query_are_forgotten() {
+    fn scopes_without_a_query_are_forgotten() {
         let mut table = Table::default();
         let _held = table.of(&Scope::Services);
         for number in 0..100 {
