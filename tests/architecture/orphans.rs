@@ -48,5 +48,7 @@ fn is_module(path: &Path) -> bool {
         return path.join("mod.rs").exists();
     }
     let is_parent = PARENTS.iter().any(|parent| path.ends_with(parent));
-    !is_parent && path.extension().is_some_and(|extension| extension == "rs")
+    !is_parent
+        && !path.ends_with("build.rs")
+        && path.extension().is_some_and(|extension| extension == "rs")
 }

@@ -29,7 +29,8 @@ fn cfg_is_reported_unless_it_selects_a_module() {
         ("fn f() { if cfg!(windows) {} }", true),
         ("mod m { struct S { #[cfg(target_os = \"linux\")] field: u8 } }", true),
         ("#[cfg(unix)] mod m { #[cfg(target_os = \"linux\")] fn f() {} }", false),
-        ("#[cfg(unix)] pub use unix::f;", false),
+        ("#[cfg(unix)] mod unix {} #[cfg(unix)] pub use unix::f;", false),
+        ("#[cfg(unix)] use std::os::unix::net;", true),
         ("#[cfg(feature = \"dns\")] fn f() {}", false),
     ] {
         let file = syn::parse_file(source).expect("the source is valid Rust");
@@ -59,15 +60,17 @@ fn check_file(file: &Path, folder: &Path, problems: &mut Vec<String>) {
 
 fn check_items(items: &[Item], file: &Path, folder: &Path, problems: &mut Vec<String>) {
     let mut finder = Finder { has_os_cfg: false };
+    // The parent that selects a module must be able to offer its items.
+    let mut selects_module = false;
     for item in items {
-        match item {
-            Item::Mod(module) => check_module(module, file, folder, problems),
-            // A parent must be able to re-export the items of the selected module.
-            Item::Use(_) => {}
-            item => finder.visit_item(item),
+        if let Item::Mod(module) = item {
+            selects_module |= selects_os(&module.attrs);
+            check_module(module, file, folder, problems);
+        } else {
+            finder.visit_item(item);
         }
     }
-    if finder.has_os_cfg {
+    if finder.has_os_cfg && !selects_module {
         problems.push(file.display().to_string());
     }
 }

@@ -54,13 +54,14 @@ macro_rules! replace {
             use std::mem::transmute;
 
             use super::*;
-            use crate::ffi::Symbol;
 
             #[allow(non_upper_case_globals)]
             mod symbol {
+                use crate::ffi::Symbol;
+
                 $(
-                    pub(super) static $name: super::Symbol =
-                        super::Symbol::new(concat!(stringify!($name), "\0"));
+                    pub(super) static $name: Symbol =
+                        Symbol::new(concat!(stringify!($name), "\0"));
                 )*
             }
 

@@ -25,7 +25,7 @@ fn each_command_has_manual_page() {
     let dir = temp_dir();
     let target = dir.path().join("man1");
     chisme(dir.path(), &["man", target.to_str().expect("valid UTF-8")]).expect_success();
-    for page in ["chisme.1", "chisme-agent.1", "chisme-client-tests-register.1"] {
+    for page in ["chisme.1", "chisme-agent.1", "chisme-services-register.1"] {
         let text = std::fs::read_to_string(target.join(page)).expect(page);
         assert!(text.contains(".SH SYNOPSIS") && !text.contains('\x1b'), "{page}: {text}");
     }

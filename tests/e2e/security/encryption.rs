@@ -84,7 +84,7 @@ fn expect_plain_datagrams_to_be_rejected(loopback: &Loopback) {
     assert!(strict.view().is_empty() && plain.view().is_empty());
     assert_eq!(plain.counter("datagrams_received"), 0, "nothing was answered");
     until("the status names encryption as a cause", || {
-        plain.run(&["status"]).expect_success().contains("required encryption")
+        plain.run(&["status"]).expect_success().contains("requires encryption")
     });
 
     drop(plain);

@@ -200,8 +200,8 @@ mod tests {
         assert_eq!(paths, BUILT_IN.iter().map(|(path, _)| *path).collect::<Vec<_>>());
         let folders = catalog.folders();
         for entry in &catalog.entries {
-            // The scripts in `.ci` and `tests/lab/bench` also rely on unique names and a single folder
-            // level.
+            // The scripts in `.ci` and `tests/lab/bench` also rely on unique names and a single
+            // folder level.
             assert!(!entry.folder.is_empty() && !entry.folder.contains('/'), "{entry:?}");
             assert_eq!(catalog.matching(&entry.name), [entry], "its name is unique");
             assert!(!folders.contains(&entry.name), "a folder is called {}", entry.name);
