@@ -73,7 +73,7 @@ fn seed_published_for_tcp_only_is_diagnosed() {
     publish(net.host(1), "172.17.0.9", &["tcp"]);
     let _seed = Spec::named("n9").on(net.host(9)).no_seeds().start();
     let other = agent(&net, 2);
-    other.expect_log(&["no seed answers", "blocked UDP"]);
+    other.expect_log(&["no seed answers", "UDP is blocked"]);
 }
 
 /// After the restart, the NAT still maps existing flows to the container's old address.
