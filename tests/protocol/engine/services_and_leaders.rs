@@ -179,7 +179,7 @@ fn settings_without_a_job_or_service_are_rejected() {
         ("config = { service = true, prefer_zone = true }", ["prefer_zone", "nodes.zones"]),
         ("nodes.seeds = 'leader'", ["nodes.seeds", "only a fault"]),
         ("expect.bad_answers = 0.1", ["expect", "service = true"]),
-        ("fault = [{ crash = 'node[1]' }]", ["`kill`", "`power_off`"]),
+        ("fault = [{ crash = 'node[1]' }]", ["kill = ", "power_off = "]),
         ("fault = [{ terminate = 'node[1]' }]", ["a table", "nodes ="]),
         ("config.service = true\nexpect.bad_answers = 5", ["expect.bad_answers", "0 to 1"]),
     ] {
