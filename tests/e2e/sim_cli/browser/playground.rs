@@ -240,7 +240,7 @@ fn playground_supports_phones_and_dark_mode() {
     assert!(all.is("document.documentElement.scrollWidth <= 360"));
     // Each legend swatch must stay on the same line as its label, at any width.
     assert!(all.is(
-        "[...Array(40).keys()].every(n => { document.querySelector('.legend').style.width = `${200 + 4 * n}px`; \
+        "[...Array(40).keys()].every(n => { for (const legend of document.querySelectorAll('.legend')) legend.style.width = `${200 + 4 * n}px`; \
          return [...document.querySelectorAll('.legend i')].every(colour => { \
          const word = new Range(); word.selectNode(colour.nextSibling); \
          return Math.abs(word.getBoundingClientRect().bottom - colour.getBoundingClientRect().bottom) < 9; }); })"
