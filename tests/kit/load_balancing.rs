@@ -8,9 +8,14 @@ use tokio::time::sleep;
 use crate::{HOSTS, node};
 
 async fn start_all(network: &Network) -> (Vec<Cluster>, Vec<Registration>) {
+    start_on(network, &HOSTS).await
+}
+
+/// Starts a node with an instance of `web` on each of the `hosts`.
+async fn start_on(network: &Network, hosts: &[&str]) -> (Vec<Cluster>, Vec<Registration>) {
     let mut nodes = Vec::new();
     let mut registrations = Vec::new();
-    for host in HOSTS {
+    for host in hosts {
         let cluster = node(host, network.host(host)).start().await.expect("start the node");
         registrations.push(cluster.register(Service::new("web", 80)).await.expect("a service"));
         nodes.push(cluster);
@@ -44,6 +49,57 @@ async fn instances_stay_available_and_balanced_under_packet_loss() {
         println!("seed {seed}: smallest answer {smallest}, load to the mean {shares:.3?}");
         assert!(shares.iter().all(|share| (0.9..1.1).contains(share)), "seed {seed}: {shares:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "slow: a long simulation"]
+async fn pair_shares_the_load_under_packet_loss() {
+    for seed in seeds(3) {
+        let network = Network::new(seed);
+        let (nodes, _registrations) = start_on(&network, &["a", "b"]).await;
+        network.loss(0.3);
+        let mut with_both = 0;
+        for _ in 0..6_000 {
+            with_both += usize::from(hosts(&nodes[0]) == "ab");
+            sleep(millis(100)).await;
+        }
+        assert!(with_both >= 5_900, "seed {seed}: {with_both} of 6,000 answers");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn last_survivor_of_three_soon_offers_only_its_own_instance() {
+    for seed in seeds(3) {
+        let network = Network::new(seed);
+        let (nodes, _registrations) = start_on(&network, &["a", "b", "c"]).await;
+        let mut watch = nodes[0].watch("web");
+        network.power_off("b");
+        network.power_off("c");
+        sleep(secs(4)).await;
+        assert_eq!(watch.next().await.expect("the node is running").len(), 1, "seed {seed}");
+        for _ in 0..120 {
+            assert_eq!(hosts(&nodes[0]), "a", "seed {seed}");
+            sleep(millis(100)).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn caller_that_is_cut_off_keeps_all_instances_and_gets_them_back() {
+    let network = Network::new(1);
+    let (nodes, _registrations) = start_all(&network).await;
+    let client = node("client", network.host("client")).start().await.expect("start the node");
+    sleep(secs(5)).await;
+    network.partition(&["client"], &HOSTS);
+    network.partition(&["e"], &["a", "b", "c", "d"]);
+    sleep(secs(4)).await;
+    assert_eq!(hosts(&client), "abcde");
+    assert_eq!(hosts(&nodes[4]), "e");
+
+    network.heal();
+    sleep(secs(3)).await;
+    assert_eq!(hosts(&nodes[4]), "abcde");
+    assert!(client.instances("web").iter().all(|instance| !instance.is_in_doubt()));
 }
 
 #[tokio::test(start_paused = true)]

@@ -82,7 +82,8 @@ impl Metadata {
     pub(crate) fn publish(&mut self, cx: &mut Context<'_>) -> (ContentId, Vec<u8>) {
         let origin = cx.local.origin();
         let version = cx.local.progress.version + 1;
-        let encoded = record_to_bytes(&self.own);
+        let endpoints = cx.local.endpoints_to_publish();
+        let encoded = record_to_bytes(&self.own, endpoints);
         let delta = self.published().map(|old| delta_between(&old.encoded, &encoded));
         let content = match delta {
             Some(delta) if 2 * delta.len() < encoded.len() => {
@@ -91,7 +92,7 @@ impl Metadata {
             _ => (ContentId::record(origin, version), encoded.clone()),
         };
         cx.counters.records_published += 1;
-        self.published = Some((Published::new(version, self.own(), encoded), cx.now));
+        self.published = Some((Published::new(version, self.own(), endpoints, encoded), cx.now));
         content
     }
 }

@@ -16,6 +16,8 @@ pub struct Offer<'a> {
     pub endpoints: &'a Endpoints,
     /// Whether the member answers the calling node directly.
     pub reachability: Reachability,
+    /// Whether the member is still up, although the calling node is cut off from all its peers.
+    pub is_cut_off: bool,
     /// Whether the member runs on the calling node's host.
     pub is_on_this_host: bool,
     /// The service, or `None` if the member itself is offered.
@@ -33,18 +35,17 @@ pub fn best<'a, C>(
 ) -> Vec<&'a C> {
     let mut group = Vec::with_capacity(targets.len());
     let mut in_doubt = 0;
-    // Only an isolated agent lists members that are down: they are its last known view.
     let mut last_view = Vec::new();
     for one in targets {
         let offer = offer(one);
         if !offer.takes_requests() {
             continue;
         }
-        if offer.state.is_up() {
+        if offer.is_in_last_view() {
+            last_view.push(one);
+        } else {
             group.push(one);
             in_doubt += usize::from(offer.is_in_doubt());
-        } else {
-            last_view.push(one);
         }
     }
     // A lone node cannot know which side has failed. If its peers are dead, the last view is no
@@ -66,11 +67,21 @@ pub fn best<'a, C>(
 }
 
 impl Offer<'_> {
+    /// Returns whether the calling node only remembers the member from before it was cut off.
+    ///
+    /// This holds for all its peers from the moment of the isolation. If a member joined the last
+    /// view only with its Down, the answers would shrink to the members that go down last. Only the
+    /// agent goes on listing members that are down.
+    #[inline]
+    pub const fn is_in_last_view(&self) -> bool {
+        self.is_cut_off || !self.state.is_up()
+    }
+
     /// Returns whether calls may fail, because the member is suspect or unreachable. The member's
     /// reachability does not matter for a service at a different address.
     #[inline]
     pub fn is_in_doubt(&self) -> bool {
-        if self.state != MemberState::Alive {
+        if self.state != MemberState::Alive || self.is_cut_off {
             return true;
         }
         self.reachability == Reachability::Unreachable && self.is_at_members_address()

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::time::Duration;
 
-use chisme_proto::{Command, Contact, Input, Node, Sibling};
+use chisme_proto::{Command, Contact, Input, Node, SeedPort, Sibling};
 
 use crate::network::Network;
 use crate::network::setup::{addr, contact, name};
@@ -46,4 +47,31 @@ fn named_seed_is_reached_through_its_sibling() {
     net.input(1, Input::SeedsResolved(seed(3)));
     net.deliver_all();
     assert!(sees(net.node(1), 3), "the sibling names the port of n3");
+}
+
+#[test]
+fn closed_ports_do_not_delay_the_untried_seeds() {
+    let mut net = Network::default();
+    net.start(1);
+    net.start(109);
+    net.input(1, Input::SeedsResolved((10..110).map(contact).collect()));
+    for batch in [10..18, 18..26, 26..42, 42..74] {
+        net.run_for(Duration::from_millis(510));
+        for n in batch {
+            net.input(1, Input::SeedProbed { addr: addr(n), port: SeedPort::Closed });
+        }
+    }
+    assert!(sees(net.node(1), 109));
+}
+
+#[test]
+fn untried_seeds_are_dialled_without_another_lookup_until_one_answers() {
+    let seeds: Vec<Contact> = (10..110).map(contact).collect();
+    let mut net = Network::default();
+    net.start(1);
+    net.start(35);
+    net.input(1, Input::SeedsResolved(seeds));
+    net.run_for(Duration::from_secs(3));
+    assert!(sees(net.node(1), 35));
+    assert!(net.sent.iter().all(|datagram| datagram.to != addr(42)), "a fourth batch was dialled");
 }

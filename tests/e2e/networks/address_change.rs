@@ -49,6 +49,40 @@ fn running_node_follows_a_host_address_change() {
     });
 }
 
+/// The nodes of one host send their new addresses to each other's old addresses. Their seed is the
+/// old address too.
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn nodes_on_one_host_follow_it_to_another_network_and_offline() {
+    let net = Net::build(1);
+    let host = net.host(1);
+    let seed = host.ip().to_string();
+    let mut agents = Vec::new();
+    for number in 1..=5 {
+        let spec = Spec::named(&format!("n{number}")).on(host).seeds(&[&seed]);
+        let agent = spec.start_ready();
+        agent.run(&["services", "register", "web", "--port", "80"]).expect_success();
+        agents.push(agent);
+    }
+    let mut cluster = Cluster::of(agents);
+    cluster.expect_complete();
+    let expect_all_at = |ip: Ipv4Addr| {
+        until(&format!("each node offers five instances at {ip}"), || {
+            cluster.agents().iter().all(|agent| {
+                agent.run(&["instances", "web"]).stdout.matches(&format!("{ip}:80")).count() == 5
+            })
+        });
+    };
+    expect_all_at(host.ip());
+
+    host.move_to(UNUSED_IP);
+    expect_all_at(UNUSED_IP);
+    host.ip_command("addr flush dev eth0");
+    expect_all_at(Ipv4Addr::LOCALHOST);
+    host.add_address(host.ip().into());
+    expect_all_at(host.ip());
+}
+
 /// A lifeline that still used the old address would no longer detect a process exit.
 #[test]
 #[ignore = "needs root, ip, nft and dnsmasq"]

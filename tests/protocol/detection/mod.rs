@@ -6,6 +6,7 @@ mod down_reasons;
 mod false_accusations;
 mod freeze;
 mod killed_process;
+mod large_cluster;
 mod packet_loss;
 mod settings;
 mod slow_receiver;

@@ -17,7 +17,7 @@ const GUARANTEES: &str = include_str!("../../../crates/chisme-book/src/explanati
 
 /// Scenarios that take minutes of CPU time, because they have many nodes, a large grid or long
 /// faults. `.ci/nightly` runs them.
-const LARGE: [&str; 13] = [
+const LARGE: [&str; 14] = [
     "bootstrap",
     "down-after",
     "down-after-freeze",
@@ -30,6 +30,7 @@ const LARGE: [&str; 13] = [
     "rest-load",
     "slack-2021",
     "slow-thousand",
+    "slow-thousand-services",
     "starved-readers",
 ];
 
@@ -42,12 +43,12 @@ const MANY: usize = 40;
 /// Expected trace hashes, from a release build. They should change only if the protocol or a
 /// scenario's random choices change. In that case, paste in the hashes that the test prints.
 const HASHES: [(&str, u64, u64); 6] = [
-    ("auth-hostile", 1, 0x74df_9a65_a72d_4fe1),
-    ("clock-step-back", 2, 0x0e99_32d8_46c1_9b5f),
-    ("dns-faults", 1, 0x148b_8361_8f1d_bdba),
-    ("replay-after-restart", 1, 0x7abc_3d96_7e88_cb3f),
-    ("split-half-heal", 2, 0x6fba_94d8_e40a_4ff3),
-    ("swizzle-clog", 1, 0xc16e_3d41_6cd0_caf8),
+    ("auth-hostile", 1, 0x3437_d97f_a553_b105),
+    ("clock-step-back", 2, 0x3b06_f1cd_bee6_e3ff),
+    ("dns-faults", 1, 0x637c_c54b_7e17_623e),
+    ("replay-after-restart", 1, 0xcbe1_d438_ffbe_cf19),
+    ("split-half-heal", 2, 0x6a4f_4f7d_85f4_4d7b),
+    ("swizzle-clog", 1, 0x9bc0_ab48_c9b1_4e89),
 ];
 
 /// Returns the paths of the scenario files in the subdirectories of `simulations`, keyed by

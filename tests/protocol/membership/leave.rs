@@ -156,6 +156,22 @@ fn leave_during_a_partition_reaches_the_other_side_after_it_heals() {
     }
 }
 
+#[test]
+fn removal_of_a_dead_member_reaches_a_node_that_missed_the_broadcast() {
+    for seed in few_seeds(2, 20) {
+        let mut cluster = formed(4, seed);
+        cluster.power_off("n3");
+        cluster.expect_complete_within(secs(15));
+        cluster.isolate("n2");
+        cluster.forget("n0", "n3");
+        cluster.run_for(millis(500));
+        cluster.heal();
+        cluster.expect_within(secs(120), "n2 knows of the removal", |cluster| {
+            cluster.member("n2", "n3").is_some_and(|member| member.is_forgotten)
+        });
+    }
+}
+
 /// A leaving node retransmits its announcement until the peer acknowledges it.
 #[test]
 fn lost_datagrams_do_not_hide_leave() {

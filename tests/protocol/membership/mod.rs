@@ -1,5 +1,6 @@
 //! How members join, restart and leave, and how views converge after faults.
 
+mod addresses;
 mod anti_entropy;
 mod bootstrap;
 mod churn;

@@ -393,3 +393,54 @@ fn several_duplicates_do_not_disturb_the_holder() {
         assert!(has_given_way(&cluster, "second") && has_given_way(&cluster, "third"));
     }
 }
+
+#[test]
+fn node_that_has_yielded_its_name_does_not_spread_the_removal_of_its_members() {
+    let mut cluster = SimCluster::of(3, 1);
+    cluster.run_for(secs(10));
+    cluster.power_off("n2");
+    cluster.isolate("n1");
+    cluster.run_for(secs(15));
+    start_twin(&mut cluster, "n1");
+    cluster.run_for(secs(10));
+    cluster.heal();
+    cluster.expect_within(secs(60), "n1 gives way", |cluster| has_given_way(cluster, "n1"));
+    cluster.leave("second");
+    cluster.run_for(secs(300));
+    assert!(cluster.up_view("n0").contains("n1"));
+    assert!(cluster.member("n0", "n2").is_some_and(|dead| !dead.is_forgotten));
+}
+
+#[test]
+fn duplicate_that_has_booted_without_a_network_evicts_nobody() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = SimCluster::of(3, seed);
+        cluster.run_for(secs(10));
+        // Without seeds of its own, the duplicate meets the cluster only when a member dials it.
+        cluster.setup("second").seeds = Some(Vec::new());
+        start_twin(&mut cluster, "n1");
+        cluster.run_for(secs(20));
+        assert_eq!(cluster.connectivity("second").state, NodeState::First);
+
+        cluster.set_seed_nodes(&["n0", "n1", "n2", "second"]);
+        cluster.run_for(secs(120));
+        cluster.assert_never_down(&["n1"]);
+        assert!(has_given_way(&cluster, "second"), "seed {seed}");
+    }
+}
+
+#[test]
+fn lone_node_stays_ready_when_a_duplicate_starts() {
+    for seed in few_seeds(3, 20) {
+        let builder = SimCluster::builder().nodes(1).rng_seed(seed);
+        let mut cluster = builder.configure(|_, setup| setup.config.require_seeds = true).build();
+        cluster.run_for(secs(1));
+        cluster.setup("second");
+        cluster.set_seed_nodes(&["n0", "second"]);
+        cluster.run_for(secs(30));
+        start_twin(&mut cluster, "n0");
+        let is_unready = |cluster: &SimCluster| cluster.connectivity("n0").not_ready.is_some();
+        assert!(!cluster.run_until(secs(120), is_unready), "seed {seed}");
+        assert!(has_given_way(&cluster, "second"), "seed {seed}");
+    }
+}

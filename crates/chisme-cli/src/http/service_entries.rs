@@ -71,7 +71,7 @@ pub(super) fn passing<'a>(instances: &[&'a Instance], preference: &Preference) -
     passing.retain(|one| one.service.status() == ServiceStatus::Running);
     if passing.is_empty() {
         // An instance with a warning displaces the last view, but this query cannot offer it.
-        passing.extend(instances.iter().filter(|one| !one.member.state.is_up()));
+        passing.extend(instances.iter().filter(|one| one.member.is_in_last_view()));
         passing.retain(|one| one.service.status() == ServiceStatus::Running);
     }
     let nearest = select::best(&passing, preference);

@@ -31,6 +31,8 @@ pub(crate) enum Action {
     Fetch { ids: Vec<ContentId>, source: Id },
     /// Give a member that is marked as down or left a chance to prove that it is alive.
     CheckReturn(Id),
+    /// Ask a random peer whether a suspect has refuted its suspicion.
+    AskAbout(Id),
     /// Probe a member and its host, because a newcomer wants the member's name.
     VerifyHolder(Id),
     /// Tell a peer that a newer session exists under its name.

@@ -29,6 +29,8 @@ pub(crate) enum Timer {
     Verifier,
     /// Resolve the seeds.
     Seeds,
+    /// Dial more of the seeds that have not been tried yet.
+    UntriedSeeds,
     /// Redial a member that has just gone missing.
     Reconnect,
     /// Redial the next missing member in turn.
@@ -102,6 +104,7 @@ impl Timer {
                 | Self::AddressTests
                 | Self::Lifelines
                 | Self::AntiEntropy
+                | Self::UntriedSeeds
                 | Self::Reconnect
                 | Self::ReconnectSweep
                 | Self::Record

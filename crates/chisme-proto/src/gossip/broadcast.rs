@@ -3,7 +3,9 @@
 //!
 //! Updates (a member came up, moved, failed or left) have priority. Records, messages and
 //! checkpoints get what remains of the send budget. Anti-entropy finds what was lost or dropped.
-//! Suspicions and refutations travel with foca.
+//!
+//! Suspicions and refutations travel with foca, which reaches only this node's group. If the member
+//! has services, they are broadcast too, because its callers may be anywhere in the cluster.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -93,18 +95,36 @@ impl Broadcast {
         self.newcomers.push_back((newcomer, now));
     }
 
-    /// Broadcasts a change, unless it is only a suspicion or a refutation.
+    /// Broadcasts a change, unless it concerns only the failure detector.
     pub(crate) fn spread(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
-        if change.status.is_up() && !change.changes_who_is_up && !change.has_moved {
-            return;
-        }
         let Some(member) = cx.members.get(&change.id) else { return };
+        let Some(pause) = self.pause_before(change, member, cx) else { return };
         self.pending.add(member, cx);
-        let mut pause = self.pause;
-        if !change.status.is_up() {
-            pause = pause.min(cx.config.detector.scaled(MAX_DEPARTURE_DELAY));
-        }
         self.forward_after(pause, cx);
+    }
+
+    /// Returns how long after the previous broadcast `change` is sent, or `None` if it is not sent.
+    fn pause_before(
+        &self,
+        change: &StatusChange,
+        member: &Entry,
+        cx: &Context<'_>,
+    ) -> Option<Duration> {
+        if !change.status.is_up() {
+            return Some(self.pause.min(cx.config.detector.scaled(MAX_DEPARTURE_DELAY)));
+        }
+        if change.changes_who_is_up || change.has_moved {
+            return Some(self.pause);
+        }
+        let was_suspect = change.previous_state == Some(MemberState::Suspect);
+        let is_suspect = change.status.state == MemberState::Suspect;
+        if !member.has_services() || (!was_suspect && !is_suspect) {
+            return None;
+        }
+        // Without this broadcast, most callers in the `hung-among-300` scenario use a frozen
+        // instance until it is down. A single suspicion is sent at once. Many suspicions in a row
+        // are a sign of overload, so they are batched for longer than other updates.
+        Some(cx.config.detector.probe_timeout)
     }
 
     /// Broadcasts a member's current status and endpoints.

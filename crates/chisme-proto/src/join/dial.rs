@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 
+use super::name_conflicts::is_later_duplicate;
 use super::{Join, refusals};
 use crate::context::{Action, Carrier, Context, Timer};
 use crate::membership::Peer;
@@ -35,7 +36,8 @@ const PROOF_WAITS_MS: [u64; 5] = [200, 300, 500, 1000, 3000];
 /// [`MAX_NEW_PORT_RETRIES_IF_KNOWN`] applies instead when the dial reaches a known member.
 const MAX_NEW_PORT_RETRIES: u8 = 8;
 const MAX_NEW_PORT_RETRIES_IF_KNOWN: u8 = 2;
-/// The maximum number of concurrent dials to seeds and missing members.
+/// The maximum number of concurrent dials to seeds and missing members. The dials to a seed's next
+/// ports have the same limit of their own, because eight seeds with closed ports would use it up.
 pub(super) const MAX_BACKGROUND_ATTEMPTS: usize = 128;
 
 /// An outgoing handshake with one address.
@@ -125,20 +127,31 @@ impl Join {
         if !is_usable(addr) || !cx.allows(addr) || self.has_lost_name() {
             return false;
         }
-        let mut others = 0;
-        for other in self.attempts.values() {
-            if other.addr == addr {
-                return false;
-            }
-            if !matches!(other.dial_reason, DialReason::Connect(_)) {
-                others += 1;
-            }
+        if self.is_dialling(addr) {
+            return false;
         }
+        let others = match dial_reason {
+            DialReason::NextPort => self.dials_for(DialReason::NextPort),
+            _ => self.dials_to_seeds_and_members(),
+        };
         if others >= MAX_BACKGROUND_ATTEMPTS {
             return false;
         }
         self.dial(addr, wanted_name, dial_reason, cx);
         true
+    }
+
+    pub(super) fn is_dialling(&self, addr: SocketAddr) -> bool {
+        self.attempts.values().any(|attempt| attempt.addr == addr)
+    }
+
+    /// Returns the number of dials that count towards [`MAX_BACKGROUND_ATTEMPTS`].
+    pub(super) fn dials_to_seeds_and_members(&self) -> usize {
+        self.dials_for(DialReason::Seed) + self.dials_for(DialReason::Reconnect)
+    }
+
+    fn dials_for(&self, reason: DialReason) -> usize {
+        self.attempts.values().filter(|attempt| attempt.dial_reason == reason).count()
     }
 
     /// Starts a handshake with a member at each of `addrs`, in order to sync with it.
@@ -252,6 +265,10 @@ impl Join {
             && wanted_name != name
         {
             self.dial_sibling(peer, ack, dial_reason, &wanted_name, cx);
+            self.end_attempt(ack.nonce, ContactResult::OtherNode(name), cx);
+            return None;
+        }
+        if is_later_duplicate(peer, cx) {
             self.end_attempt(ack.nonce, ContactResult::OtherNode(name), cx);
             return None;
         }

@@ -5,6 +5,8 @@
 //! newer session that another member has already admitted does not wait for a frozen holder,
 //! because that holder would have to yield as soon as it resumed.
 //!
+//! A process that has never had a peer is the [newcomer](is_newcomer), whichever side dials.
+//!
 //! protocol.md lists the cases under "Name conflicts".
 
 use std::collections::BTreeMap;
@@ -401,4 +403,26 @@ impl Join {
     pub(crate) const fn has_lost_name(&self) -> bool {
         self.has_lost_name
     }
+}
+
+/// Returns whether this node must ask `peer` for admission, even if `peer` has dialled it.
+///
+/// A process that has never had a peer may be a copy of a member, such as a cloned host that has
+/// booted without a network. If neither side has had a peer and both have the same name, the
+/// process that started later is the newcomer.
+pub(super) fn is_newcomer(peer: &Peer, cx: &Context<'_>) -> bool {
+    if cx.local.has_had_peer {
+        return false;
+    }
+    if !peer.sender.flags.has_had_no_peer {
+        return true;
+    }
+    peer.hash == cx.local.hash && peer.session < cx.local.session
+}
+
+/// Returns whether `peer` is a later process with this node's name, and neither has had a peer. It
+/// is then the [newcomer](is_newcomer), and must not get the chance to refuse this node.
+pub(super) fn is_later_duplicate(peer: &Peer, cx: &Context<'_>) -> bool {
+    let are_both_alone = !cx.local.has_had_peer && peer.sender.flags.has_had_no_peer;
+    are_both_alone && peer.hash == cx.local.hash && peer.session > cx.local.session
 }

@@ -69,14 +69,18 @@ impl Join {
 
     /// Returns whether this node may ask `peer` for admission.
     pub(super) fn may_prove(&self, peer: &Peer, cx: &Context<'_>) -> bool {
-        if peer.sender.flags.is_established || peer.hash == cx.local.hash {
+        if peer.hash == cx.local.hash {
             return true;
         }
-        // The peer has just started, and may not know yet that this node's name is taken.
-        if self.is_refused_for_name(cx) {
+        let flags = peer.sender.flags;
+        // A peer that has just started may not know yet that this node's name is taken.
+        if !flags.is_established && self.is_refused_for_name(cx) {
             return false;
         }
-        // Nor may it know that its own name is taken, by a member at another address.
+        if flags.is_established && !flags.has_had_no_peer {
+            return true;
+        }
+        // The peer may not know that its own name is taken, by a member at another address.
         let Some(holder) = cx.members.find(peer.hash) else { return true };
         !holder.is_up() || holder.id().session >= peer.session || holder.is_at(peer.from)
     }

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use super::Members;
 use super::addresses::AddressSet;
 use super::entry::EndpointsState;
+use super::{Entry, Members};
 use crate::types::Id;
 use crate::{Endpoints, Event, Instant};
 
@@ -17,8 +17,27 @@ impl Members {
         self.set_endpoints(id, endpoints)
     }
 
-    /// Replaces all of a member's advertised endpoints. Returns the resulting events.
+    /// Replaces all of a member's advertised endpoints, unless they come from its record. Returns
+    /// the resulting events.
     pub(crate) fn set_endpoints(&mut self, id: &Id, all: Endpoints) -> Vec<Event> {
+        if self.get(id).is_some_and(Entry::has_published_endpoints) {
+            return Vec::new();
+        }
+        self.replace_endpoints(id, all)
+    }
+
+    /// Like `set_endpoints`, for the endpoints in a new version of the member's record.
+    pub(crate) fn set_published_endpoints(&mut self, id: &Id, all: Endpoints) -> Vec<Event> {
+        let events = self.replace_endpoints(id, all);
+        if !events.is_empty()
+            && let Some(entry) = self.at_mut(id.index)
+        {
+            entry.endpoints_state = EndpointsState::Moved;
+        }
+        events
+    }
+
+    fn replace_endpoints(&mut self, id: &Id, all: Endpoints) -> Vec<Event> {
         let Some(entry) = self.get(id) else { return Vec::new() };
         if entry.endpoints() == all || all.is_empty() {
             return Vec::new();

@@ -17,8 +17,8 @@ pub(super) enum EndpointsState {
     Current,
     /// The current incarnation arrived without endpoints, for example through foca's gossip.
     Older,
-    /// Like `Older`, but the member has since sent new endpoints directly. They have not been
-    /// broadcast yet.
+    /// The member has sent new endpoints directly or in its record. They have not been broadcast
+    /// together with their incarnation yet.
     Moved,
 }
 
@@ -85,12 +85,13 @@ impl Entry {
     /// Applies an update that this entry [accepts](Self::accepts).
     ///
     /// Known endpoints are replaced only if the update has a newer session or incarnation, which
-    /// must have originated from the member itself.
+    /// must have originated from the member itself. They are kept if they come from the record.
     pub(super) fn apply(&mut self, id: Id, status: Status, endpoints: Option<Endpoints>) {
         let is_new_process = id.session != self.session;
         let is_newer = is_new_process || status.incarnation > self.status.incarnation;
         if let Some(endpoints) = endpoints
             && (is_newer || self.endpoints().is_empty())
+            && (is_new_process || !self.has_published_endpoints())
         {
             self.change_addresses(|all| all.set_endpoints(endpoints));
         }
@@ -180,6 +181,13 @@ impl Entry {
     /// Returns the addresses that the member advertises.
     pub(crate) fn endpoints(&self) -> Endpoints {
         self.addresses.endpoints()
+    }
+
+    /// Returns whether the member's record has its addresses. No other source may change them then,
+    /// because only the record has a version: another node may pass on old addresses together with
+    /// the latest incarnation, and the member's own datagrams may arrive late.
+    pub(crate) fn has_published_endpoints(&self) -> bool {
+        self.record.as_ref().is_some_and(|published| published.endpoints.is_some())
     }
 
     /// Returns the address at which the member last answered this node. Paths are never gossiped.
@@ -303,6 +311,9 @@ impl Entry {
     /// knows.
     pub(crate) fn accepts_endpoints(&self, update: &Update) -> bool {
         if update.session != self.session || update.incarnation != self.status.incarnation {
+            return false;
+        }
+        if self.has_published_endpoints() {
             return false;
         }
         match self.endpoints_state {

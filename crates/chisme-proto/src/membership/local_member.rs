@@ -22,6 +22,8 @@ pub(crate) struct LocalMember {
     pub(crate) session: Session,
     pub(crate) incarnation: Incarnation,
     pub(crate) endpoints: Endpoints,
+    /// Whether `endpoints` have changed after a peer could learn of them.
+    pub(crate) has_moved: bool,
     /// The first address of each family at which a peer has seen this node.
     pub(crate) witnessed: Endpoints,
     /// The last address at which a peer has seen or dialled this node. A dialled address may be a
@@ -32,6 +34,10 @@ pub(crate) struct LocalMember {
     /// The advertised addresses at which peers have reached this node.
     pub(crate) address_table: AddressTable,
     pub(crate) started: Instant,
+    /// Whether any other member has been up since this process started.
+    pub(crate) has_had_peer: bool,
+    /// Whether this process has ever dropped its members, because another process took its name.
+    pub(crate) has_yielded_name: bool,
     /// This node's latest published record version and message checkpoint.
     pub(crate) progress: Progress,
     /// What this node last published, once it is leaving.
@@ -57,11 +63,14 @@ impl LocalMember {
             session,
             incarnation: 0,
             endpoints,
+            has_moved: false,
             witnessed: Endpoints::default(),
             observed: None,
             translated_source: None,
             address_table: AddressTable::default(),
             started: now,
+            has_had_peer: false,
+            has_yielded_name: false,
             progress: Progress::default(),
             leaving: None,
             state: NodeState::Joining,
@@ -84,11 +93,21 @@ impl LocalMember {
             .with_flags(self.flags(now))
     }
 
+    /// Returns the addresses that belong in this node's record, which anti-entropy repairs.
+    ///
+    /// They are left out while every peer is sure to know them. That is the case if they have not
+    /// changed, and if each datagram names all of them.
+    pub(crate) fn endpoints_to_publish(&self) -> Option<Endpoints> {
+        let has_fallbacks = self.endpoints != self.endpoints.primaries();
+        (self.has_moved || has_fallbacks).then_some(self.endpoints)
+    }
+
     fn flags(&self, now: Instant) -> Flags {
         Flags {
             has_record: self.progress.version > 0,
             accepts_lifelines: self.accepts_lifelines,
             is_established: now - self.started > ESTABLISHED_AFTER,
+            has_had_no_peer: !self.has_had_peer,
             max_freeze: self.max_freeze,
         }
     }

@@ -11,7 +11,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 
 use super::awaited::Awaited;
-use super::entry::RecordState;
+use super::entry::{EndpointsState, RecordState};
 use super::hash_order::{List, Order, Position, grow};
 use super::{Churn, Entry};
 use crate::types::{BucketSet, Digests, Flags, Id, Index, NameHash, Progress, ShortId, Status};
@@ -361,6 +361,9 @@ impl Members {
         let entry = self.at(id.index)?;
         let old_session = entry.session;
         let old_endpoints = entry.endpoints();
+        // A record can bring new endpoints before the update brings their incarnation.
+        let completes_move = entry.endpoints_state == EndpointsState::Moved
+            && status.incarnation > entry.status.incarnation;
         let previous = entry.short_id();
         let old_view = self.view(entry);
         let was_up = entry.is_up();
@@ -415,7 +418,7 @@ impl Members {
         self.peak = self.peak.max(self.up);
         let entry = self.at(id.index)?;
         let status = entry.status;
-        let has_moved = entry.endpoints() != old_endpoints;
+        let has_moved = completes_move || entry.endpoints() != old_endpoints;
         if changes_who_is_up && status.is_up() && lacks_record {
             events.extend(self.await_record(id.index, old_view, now));
         } else {

@@ -229,7 +229,7 @@ proptest! {
                 4 => members.note_answer(&id),
                 5 => {
                     let version = members.at(index).map_or(0, Entry::version) + n;
-                    let published = Published::new(version, Record::nothing(), vec![0; n as usize]);
+                    let published = Published::new(version, Record::nothing(), None, vec![0; n as usize]);
                     members.set_record(&id, Some(published.into()), at(0));
                     members.raise_checkpoint(&id, n);
                 }

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use super::Node;
+use super::{Node, Phase};
 use crate::types::{LAST_INCARNATION, canonical};
 use crate::{Change, Endpoints};
 
@@ -26,20 +26,40 @@ impl Node {
         }
         let is_on_host = self.config.addresses.contains(&addr.ip());
         let may_be_on_host = is_on_host || self.config.addresses.is_empty();
+        let mut endpoints = self.local.endpoints;
         if may_be_on_host && self.local.is_better(addr) {
-            self.local.endpoints.set(addr);
+            endpoints.set(addr);
             if is_on_host {
                 self.local.address_table.note_answer(addr, self.now);
             }
             if !addr.ip().is_loopback() {
-                self.local.endpoints.drop_loopback();
+                endpoints.drop_loopback();
             }
-            return;
+            return self.advertise(endpoints);
         }
         let is_first = self.local.witnessed.of_family(addr).is_none();
         if is_first && (is_on_host || self.local.endpoints.contains(addr)) {
             self.local.witnessed.set(addr);
-            self.local.endpoints.prefer(addr);
+            endpoints.prefer(addr);
+            self.advertise(endpoints);
+        }
+    }
+
+    /// Changes this node's endpoints, and publishes them in a new version of its record.
+    ///
+    /// A broadcast alone is easily lost, because the nodes on one host move together, and send it
+    /// to each other's old addresses. Anti-entropy compares record versions, so it repairs the
+    /// record. Without the record, a third of the runs of the `addresses-change` scenario leave an
+    /// old address behind for good.
+    fn advertise(&mut self, endpoints: Endpoints) {
+        if endpoints == self.local.endpoints {
+            return;
+        }
+        self.local.endpoints = endpoints;
+        self.local.has_moved |= self.local.has_had_peer;
+        let has_record = self.local.progress.version > 0;
+        if self.phase == Phase::Running && (self.local.has_moved || has_record) {
+            self.publish_record();
         }
     }
 
@@ -60,7 +80,9 @@ impl Node {
         if !endpoints.are_usable() {
             return;
         }
-        if self.config.addresses.iter().any(|ip| !all.contains(ip)) {
+        let mut lost = self.config.addresses.clone();
+        lost.retain(|ip| !all.contains(ip));
+        if !lost.is_empty() {
             self.run(|components, cx| components.lifelines.reopen(cx));
         }
         let events = self.members.set_host_addresses(&all);
@@ -78,7 +100,7 @@ impl Node {
         if endpoints == self.local.endpoints {
             return;
         }
-        self.local.endpoints = endpoints;
+        self.advertise(endpoints);
         if has_lost_one {
             self.local.witnessed = Endpoints::default();
         }
@@ -89,6 +111,25 @@ impl Node {
             self.raise_incarnation_above(self.local.incarnation);
         }
         self.emit_own_changes(vec![Change::Addresses]);
+        self.follow_siblings(&lost);
+    }
+
+    /// Looks for the other members on this host at its new address, because they have moved too.
+    /// Without a seed or a peer elsewhere, nothing else would connect them again.
+    fn follow_siblings(&mut self, lost: &[IpAddr]) {
+        let Some(own) = self.local.endpoints.iter().next() else { return };
+        let mut siblings = Vec::new();
+        for member in self.members.iter().filter(|member| member.is_up()) {
+            if let Some(old) = self.local.address_of(member)
+                && lost.contains(&old.ip())
+            {
+                siblings.push((member.id(), SocketAddr::new(own.ip(), old.port())));
+            }
+        }
+        for (id, addr) in siblings {
+            self.members.set_seen(&id, addr, self.now);
+            self.run(|components, cx| components.paths.probe_other_addresses(&id, cx));
+        }
     }
 
     /// Reorders `endpoints` so that the currently preferred addresses stay first. If the host has

@@ -57,6 +57,7 @@ impl Node {
     ) {
         let reporter = details.reporter.unwrap_or(id);
         let Some(mut change) = self.members.apply(id, status, details, self.now) else { return };
+        self.local.has_had_peer |= status.is_up();
         if !change.was_up && status.is_up() && self.members.up() > self.config.max_members {
             self.note_over_limit();
         }
@@ -66,6 +67,9 @@ impl Node {
         self.fetch_or_retain_record(&change, reporter);
         if change.has_moved || change.changes_who_is_up {
             self.check_new_addresses(id);
+        }
+        if change.has_moved {
+            self.follow_move(id);
         }
         if !status.is_up() {
             self.fetch_last_record(id, reporter);
@@ -113,7 +117,17 @@ impl Node {
         if !events.is_empty() {
             self.emit_events(events);
             self.check_new_addresses(id);
+            self.follow_move(id);
             self.run(|components, cx| components.lifelines.rebalance(cx));
+        }
+    }
+
+    /// Looks for a new path to a member that has moved away from its path. Otherwise broadcasts and
+    /// answers would go to the old address until a probe to this member fails.
+    fn follow_move(&mut self, id: Id) {
+        let Some(entry) = self.members.get(&id).filter(|entry| entry.is_up()) else { return };
+        if entry.path() != entry.advertised_path() {
+            self.run(|components, cx| components.paths.probe_other_addresses(&id, cx));
         }
     }
 

@@ -13,7 +13,7 @@ use crate::gossip::transfer::{Content, Waiting};
 use crate::membership::{Entry, RECORD_TIMEOUT, StatusChange};
 use crate::types::Id;
 use crate::wire::{ContentId, ContentKind, Item, Malformed, Origin, Published, Request};
-use crate::{Change, Event, LeaseTime, Output};
+use crate::{Change, Endpoints, Event, LeaseTime, Output};
 
 /// Methods that publish and serve this node's own record.
 impl Node {
@@ -191,6 +191,9 @@ impl Node {
             self.timers.set_earlier(Timer::Retention, self.now);
             self.output(Output::DepartedChanged);
         }
+        if let Some(endpoints) = &published.endpoints {
+            self.adopt_published_endpoints(publisher, **endpoints);
+        }
         self.set_record(publisher, Some(published));
         self.components.anti_entropy.note_change(self.now);
         if !had_services {
@@ -198,6 +201,16 @@ impl Node {
         }
         self.limit_record_memory();
         Ok(())
+    }
+
+    fn adopt_published_endpoints(&mut self, publisher: Id, endpoints: Endpoints) {
+        let endpoints = self.run(|_, cx| cx.restrict(endpoints));
+        let events = self.members.set_published_endpoints(&publisher, endpoints);
+        if !events.is_empty() {
+            // Older nodes learn of a move only from an update.
+            self.run(|components, cx| components.broadcast.spread_member(&publisher, cx));
+        }
+        self.publish_move(publisher, events);
     }
 
     /// Replaces a member's record, or marks it as unknown if `published` is `None`. A member that

@@ -80,6 +80,7 @@ impl Node {
     /// Gives up this node's name to another process: forgets all members and returns to `Joining`.
     /// The members' tombstones are kept, so that the node can redial them once the name is free.
     pub(super) fn yield_name(&mut self) {
+        self.local.has_yielded_name = true;
         let mut members: Vec<(Id, Status)> = Vec::new();
         for member in self.members.iter() {
             members.push((member.id(), Status::forgotten(member.status.incarnation)));

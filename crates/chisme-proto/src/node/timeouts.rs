@@ -90,6 +90,9 @@ impl Node {
                 self.output(Output::ResolveSeeds);
                 self.run(|components, cx| components.join.schedule_seeds(cx));
             }
+            Timer::UntriedSeeds => {
+                self.run(|components, cx| components.join.dial_untried_seeds(cx));
+            }
             Timer::Dial(nonce) => {
                 self.run(|components, cx| components.join.attempt_due(nonce, cx));
             }

@@ -76,6 +76,9 @@ impl Node {
         if !entry.is_up() || entry.status.incarnation != update.incarnation {
             return;
         }
+        if entry.has_published_endpoints() {
+            return;
+        }
         let id = entry.id();
         let known = entry.endpoints();
         let all = self.run(|_, cx| cx.restrict(update.endpoints));
@@ -103,6 +106,7 @@ impl Node {
             // Probe the reported endpoints, since the member may have moved while it was down.
             let endpoints = self.run(|_, cx| cx.restrict(update.endpoints));
             self.set_endpoints(&id, endpoints);
+            self.note_reported_endpoints(id, endpoints);
         }
         self.run(|components, cx| components.check_return(id, cx));
         true

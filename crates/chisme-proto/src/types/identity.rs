@@ -87,15 +87,19 @@ pub(crate) struct Flags {
     /// Whether the process is known to have run for over [`ESTABLISHED_AFTER`]. Each node measures
     /// that with its monotonic clock, so clock skew has no effect.
     pub(crate) is_established: bool,
+    /// Whether the process has been alone since it started. Only the process itself sets this flag,
+    /// and it matters only in the handshake.
+    pub(crate) has_had_no_peer: bool,
     pub(crate) max_freeze: MaxFreeze,
 }
 
 impl Flags {
-    /// Encodes the flags for the wire. Bits 3 to 6 are reserved.
+    /// Encodes the flags for the wire. Bits 4 to 6 are reserved.
     pub(crate) const fn to_u32(self) -> u32 {
         self.has_record as u32
             | (self.accepts_lifelines as u32) << 1
             | (self.is_established as u32) << 2
+            | (self.has_had_no_peer as u32) << 3
             | (self.max_freeze.steps as u32) << 7
     }
 
@@ -105,12 +109,14 @@ impl Flags {
             has_record: bits & 1 != 0,
             accepts_lifelines: bits & 2 != 0,
             is_established: bits & 4 != 0,
+            has_had_no_peer: bits & 8 != 0,
             max_freeze: MaxFreeze::from_steps(bits >> 7),
         }
     }
 }
 
-/// [`Flags`] without the reserved bits, so that a member table entry fits in a cache line.
+/// The [`Flags`] that outlast the handshake, packed so that a member table entry fits in a cache
+/// line.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PackedFlags(u16);
 
@@ -193,6 +199,13 @@ impl std::fmt::Display for VersionRange {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn flag_of_a_lone_process_is_bit_3_and_is_not_stored() {
+        let flags = Flags { has_had_no_peer: true, ..Flags::default() };
+        assert_eq!((flags.to_u32(), Flags::from_u32(8)), (8, flags));
+        assert_eq!(PackedFlags::new(flags).unpack(), Flags::default());
+    }
 
     #[test]
     fn max_freeze_is_rounded_up_and_limited_to_an_hour() {

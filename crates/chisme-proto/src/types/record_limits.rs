@@ -12,7 +12,7 @@ pub const MAX_RECORD_BYTES: usize = 64 * 1024;
 const MAX_CANDIDACY_BYTES: usize = MAX_SERVICE_NAME_BYTES + 24;
 
 /// The maximum encoded record size including candidacies, which don't count towards
-/// `MAX_RECORD_BYTES`.
+/// `MAX_RECORD_BYTES`. The longest candidacies still leave room for the member's addresses.
 pub(crate) const MAX_PUBLISHED_BYTES: usize =
     MAX_RECORD_BYTES + MAX_CANDIDACIES * MAX_CANDIDACY_BYTES;
 

@@ -9,7 +9,7 @@ use bincode::{BorrowDecode, Encode};
 use super::{Malformed, decode_record, encode, encoded_len};
 use crate::types::check_service_name;
 use crate::{
-    MAX_CANDIDACIES, MAX_RECORD_BYTES, MAX_TOPIC_BYTES, Participant, Record, RecordEdit,
+    Endpoints, MAX_CANDIDACIES, MAX_RECORD_BYTES, MAX_TOPIC_BYTES, Participant, Record, RecordEdit,
     RecordError, Services, Subject, Tags,
 };
 
@@ -18,21 +18,30 @@ use crate::{
 pub(crate) struct Published {
     pub(crate) version: u64,
     pub(crate) record: Arc<Record>,
+    /// The member's addresses, if it publishes them. Boxed because most members do not.
+    pub(crate) endpoints: Option<Box<Endpoints>>,
     pub(crate) encoded: Arc<[u8]>,
     /// The memory used by the record and its encoding, in bytes.
     pub(crate) memory_size: usize,
 }
 
 impl Published {
-    pub(crate) fn new(version: u64, record: Arc<Record>, encoded: Vec<u8>) -> Self {
+    pub(crate) fn new(
+        version: u64,
+        record: Arc<Record>,
+        endpoints: Option<Endpoints>,
+        encoded: Vec<u8>,
+    ) -> Self {
         let memory_size = record.memory_size() + encoded.len();
-        Self { version, record, encoded: encoded.into(), memory_size }
+        let endpoints = endpoints.map(Box::new);
+        Self { version, record, endpoints, encoded: encoded.into(), memory_size }
     }
 
     /// Decodes and validates a record.
     pub(crate) fn read(version: u64, bytes: Vec<u8>) -> Result<Arc<Self>, Malformed> {
-        let record = Arc::new(record_from_bytes(&bytes)?);
-        Ok(Arc::new(Self::new(version, record, bytes)))
+        let (record, additions) = record_from_bytes(&bytes)?;
+        let endpoints = read_endpoints(additions);
+        Ok(Arc::new(Self::new(version, Arc::new(record), endpoints, bytes)))
     }
 }
 
@@ -72,8 +81,9 @@ struct Candidacy {
     participant: Participant,
 }
 
-/// Encodes a record: its tags, its services, and its candidacies if it has any.
-pub(crate) fn record_to_bytes(record: &Record) -> Vec<u8> {
+/// Encodes a record: its tags and services, and then its candidacies and the member's `endpoints`,
+/// as far as there are any.
+pub(crate) fn record_to_bytes(record: &Record, endpoints: Option<Endpoints>) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode(&record.tags, &mut bytes);
     encode(&record.services.shared(), &mut bytes);
@@ -81,14 +91,18 @@ pub(crate) fn record_to_bytes(record: &Record) -> Vec<u8> {
     for (subject, participant) in &record.candidacies {
         candidacies.push(Candidacy { subject: subject.clone(), participant: *participant });
     }
-    if !candidacies.is_empty() {
+    if !candidacies.is_empty() || endpoints.is_some() {
         encode(&candidacies, &mut bytes);
+    }
+    if endpoints.is_some() {
+        encode(&endpoints, &mut bytes);
     }
     bytes
 }
 
-/// Decodes and validates a record. Trailing bytes are ignored for forward compatibility.
-pub(crate) fn record_from_bytes(bytes: &[u8]) -> Result<Record, Malformed> {
+/// Decodes and validates a record. Also returns the bytes after the candidacies, which hold the
+/// fields that were added to the format later.
+fn record_from_bytes(bytes: &[u8]) -> Result<(Record, &[u8]), Malformed> {
     let (tags, rest) = decode_record::<Tags>(bytes)?;
     let (services, rest) = decode_record(rest)?;
     if bytes.len() - rest.len() > MAX_RECORD_BYTES {
@@ -97,14 +111,22 @@ pub(crate) fn record_from_bytes(bytes: &[u8]) -> Result<Record, Malformed> {
     let mut record = Record::default().with_tags(tags);
     record.services = Services::from_sorted(services).ok_or(Malformed)?;
     record.check_fields().map_err(|_| Malformed)?;
-    if !rest.is_empty() {
-        record.candidacies = read_candidacies(rest)?;
+    if rest.is_empty() {
+        return Ok((record, rest));
     }
-    Ok(record)
+    let (candidacies, additions) = decode_record(rest)?;
+    record.candidacies = check_candidacies(candidacies)?;
+    Ok((record, additions))
 }
 
-fn read_candidacies(bytes: &[u8]) -> Result<BTreeMap<Subject, Participant>, Malformed> {
-    let (list, _) = decode_record::<Vec<Candidacy>>(bytes)?;
+/// Decodes the member's addresses. Invalid ones are skipped instead of invalidating the record,
+/// because older nodes accept any bytes here, and all nodes must agree on which records are valid.
+fn read_endpoints(additions: &[u8]) -> Option<Endpoints> {
+    let (endpoints, _) = decode_record::<Option<Endpoints>>(additions).ok()?;
+    endpoints.filter(Endpoints::are_usable)
+}
+
+fn check_candidacies(list: Vec<Candidacy>) -> Result<BTreeMap<Subject, Participant>, Malformed> {
     if list.len() > MAX_CANDIDACIES {
         return Err(Malformed);
     }

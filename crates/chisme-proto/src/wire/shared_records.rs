@@ -53,7 +53,7 @@ mod tests {
 
     fn read(shared: &SharedRecords, version: u64, zone: &str) -> Arc<Published> {
         let tags = [("zone", zone)].into();
-        let bytes = record_to_bytes(&Record::default().with_tags(tags));
+        let bytes = record_to_bytes(&Record::default().with_tags(tags), None);
         let origin = Origin { hash: NameHash::default(), session: Session::from_u64(7) };
         shared.read(&ContentId::record(origin, version), bytes).expect("valid")
     }

@@ -200,6 +200,12 @@ const AT_THE_LEADER: [&str; 5] = [
 ];
 const APPLICATION_STREAM: u64 = 5;
 
+/// In one in this many scenarios with room for another fault, several hosts get new addresses at
+/// once. Some do so twice.
+const MOVE_IN: u32 = 4;
+const MOVE: &str = "change_address = '<all|half|random(2)>'";
+const MOVE_STREAM: u64 = 6;
+
 /// A cluster of at most this size always has a service and publishes throughout, so that the
 /// observers see what a lone node offers and delivers.
 const SMALL_CLUSTER: usize = 3;
@@ -277,6 +283,7 @@ impl<'a> Draw<'a> {
         let history =
             if subnets.is_empty() { self.turnover(seed, &mut faults) } else { String::new() };
         let application = self.application(seed, &mut faults);
+        self.moves(seed, &mut faults);
         let faults = faults.concat() + &small_cluster_faults;
         let surroundings = self.surroundings(seed);
         // Disable `all_faults_happen`, because a random fault may have no effect: a DNS fault may
@@ -391,6 +398,19 @@ impl<'a> Draw<'a> {
         }
         let job = if is_small { SMALL_JOB } else { self.pick(&JOBS) };
         service + &self.fill(&format!("[[override]]\n{job}\n"))
+    }
+
+    /// Occasionally adds one or two [`MOVE`]s. This reseeds `self.rng`, too.
+    fn moves(&mut self, seed: u64, faults: &mut Vec<String>) {
+        self.rng = ChaCha8Rng::seed_from_u64(seed);
+        self.rng.set_stream(MOVE_STREAM);
+        if !self.coin(MOVE_IN) {
+            return;
+        }
+        let room = self.ranges.faults.end().saturating_sub(faults.len());
+        for _ in 0..self.rng.random_range(1..=2).min(room) {
+            faults.push(format!("[[fault]]\n{}\nat = '{}'\n", self.fill(MOVE), self.begin()));
+        }
     }
 
     /// Picks some of [`SURROUNDINGS`]. This reseeds `self.rng`, too.

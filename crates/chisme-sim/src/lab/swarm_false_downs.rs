@@ -60,6 +60,8 @@ fn is_cause(fault: &Fault) -> bool {
         Fault::DuplicateName(_) => true,
         // A process whose clock is behind renews its session, which looks like a second restart.
         Fault::Restart { clock, .. } => clock.is_some_and(|step| step < 0),
+        // Nodes that move together cannot reach each other until a third node helps them.
+        Fault::ChangeAddress(_) => true,
         // Overload.
         Fault::Slow { .. } | Fault::SmallBuffer { .. } => true,
         Fault::Link { link, .. } => link.bandwidth.is_some() || highest_loss(link) > MAX_LOSS,

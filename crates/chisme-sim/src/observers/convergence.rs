@@ -2,13 +2,14 @@
 //! judged by their final effect, so a process that stays frozen has to be down.
 
 use std::cell::Cell;
+use std::net::SocketAddr;
 
 use chisme_proto::{Event, Instant, MemberView, NameHash, Session};
 
 use super::truth::{Expected, Truth};
-use crate::world::{FastMap, When, World, change, label};
+use crate::world::{FastMap, Host, When, World, change, label};
 
-/// Returns whether every view has the right members, with their current records.
+/// Returns whether every view has the right members, with their current addresses and records.
 ///
 /// `laggard` remembers the last machine with a wrong view, and the next call starts there.
 /// Rechecking the correct views each time would cost more than the simulation itself.
@@ -121,7 +122,12 @@ fn problem_in_view(
             Expected::Up if !seen.is_record_known || seen.record != actual.record => {
                 return Some(format!("does not have the current record of {label}"));
             }
-            Expected::Up | Expected::Either => {}
+            Expected::Up => {
+                if let Some(addr) = outdated_address(&seen, &world.hosts[*subject]) {
+                    return Some(format!("still lists {label} at its old address {addr}"));
+                }
+            }
+            Expected::Either => {}
         }
     }
     for (subject, host) in world.hosts.iter().enumerate() {
@@ -130,6 +136,11 @@ fn problem_in_view(
         }
     }
     None
+}
+
+/// Returns an address of `seen` that its `host` has lost.
+fn outdated_address(seen: &MemberView, host: &Host) -> Option<SocketAddr> {
+    seen.endpoints.iter().find(|addr| host.lost_addresses.contains(addr))
 }
 
 /// The machine and the actual state of each running process.

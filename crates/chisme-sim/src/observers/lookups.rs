@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use chisme_proto::{Detector, Instant, NodeName};
+use chisme_proto::{Instant, NodeName};
 
 use super::figures::{Answers, Impact, ImpactKind};
 use crate::millis;
@@ -15,9 +15,8 @@ const INTERVAL_MILLIS: u64 = 100;
 /// The maximum number of lookups in one round. The nodes of a larger cluster take turns.
 const MAX_LOOKUPS: usize = 16;
 
-/// For how many probe periods beyond its suspicion timeout the last survivor may offer dead
-/// members. It is slow to report them down: see the `power-off-all-but-one` scenario.
-const SURVIVOR_PROBE_PERIODS: u32 = 18;
+/// For how many probe periods the last survivor may offer dead members.
+const SURVIVOR_PROBE_PERIODS: u32 = 6;
 
 pub(crate) struct Lookups {
     pub(crate) answers: Answers,
@@ -128,8 +127,7 @@ impl Lookups {
         };
         let host = &world.hosts[survivor];
         let alone_for = at - *self.alone_since.get_or_insert(at);
-        let Detector { probe_period, suspicion_timeout, .. } = host.setup.config.detector;
-        if alone_for <= suspicion_timeout + probe_period * SURVIVOR_PROBE_PERIODS {
+        if alone_for <= host.setup.config.detector.probe_period * SURVIVOR_PROBE_PERIODS {
             return;
         }
         if host.setup.config.record.services.is_empty() {

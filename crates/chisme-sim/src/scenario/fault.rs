@@ -141,6 +141,9 @@ pub enum Fault {
     SmallBuffer { nodes: Group, datagrams: usize },
     /// Powers off hosts and starts differently named nodes at the same addresses.
     ReuseAddress(Group),
+    /// Gives hosts new addresses while their processes keep running, as when a laptop joins another
+    /// network.
+    ChangeAddress(Group),
     /// For each node in the group, starts a second node with the same name.
     DuplicateName(Group),
     /// Makes the monotonic and wall clocks drift, and steps the wall clock by `step_seconds`.
@@ -360,6 +363,7 @@ impl Fault {
             Self::Slow { nodes, .. } => ("slow", "slow:", vec![nodes]),
             Self::SmallBuffer { nodes, .. } => ("small_buffer", "small buffers:", vec![nodes]),
             Self::ReuseAddress(nodes) => ("reuse_address", "addresses reused:", vec![nodes]),
+            Self::ChangeAddress(nodes) => ("change_address", "new addresses:", vec![nodes]),
             Self::DuplicateName(nodes) => ("duplicate_name", "duplicate names:", vec![nodes]),
             Self::Clock { nodes, .. } => ("clock", "wrong clocks:", vec![nodes]),
             Self::Dns { nodes, .. } => ("dns", "DNS", vec![nodes]),

@@ -7,7 +7,7 @@ use super::expect::Expect;
 use crate::conditions::Link;
 
 /// The key of each kind of fault, and an example of its value.
-pub const FAULT_EXAMPLES: [(&str, &str); 23] = [
+pub const FAULT_EXAMPLES: [(&str, &str); 24] = [
     ("kill", r#""n1""#),
     ("power_off", r#""n1""#),
     ("freeze", r#""n1""#),
@@ -26,6 +26,7 @@ pub const FAULT_EXAMPLES: [(&str, &str); 23] = [
     ("slow", r#"{ nodes = "n1", per_datagram = "100ms" }"#),
     ("small_buffer", r#"{ nodes = "n1", datagrams = 2 }"#),
     ("reuse_address", r#""n1""#),
+    ("change_address", r#"["n1", "n2"]"#),
     ("duplicate_name", r#""n1""#),
     ("clock", r#"{ nodes = "n1", step_seconds = 60 }"#),
     ("dns", r#"{ nodes = "all", answer = "timeout" }"#),

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 
 use chisme_proto::selection::{self, Offer};
-use chisme_proto::{Instant, MemberState, MemberView};
+use chisme_proto::{Instant, MemberState, MemberView, NodeState};
 
 use super::World;
 use super::process_log::label;
@@ -26,7 +26,12 @@ impl World {
         let mut members = process.node.members();
         members.push(process.node.local());
         members.retain(|member| is_listed(member.state) && !member.record.services.is_empty());
-        let best = selection::best(&members, offer_of, |member| self.distance(caller, member));
+        let state = process.node.reach().state;
+        let best = selection::best(
+            &members,
+            |member| offer_of(member, state),
+            |member| self.distance(caller, member),
+        );
         best.into_iter().cloned().collect()
     }
 
@@ -63,14 +68,15 @@ impl World {
     }
 }
 
-/// Describes a member's instance. A scenario has only one service.
-fn offer_of(member: &MemberView) -> Offer<'_> {
+/// Describes a member's instance to a caller in the given state. A scenario has only one service.
+fn offer_of(member: &MemberView, caller: NodeState) -> Offer<'_> {
     let service = member.record.services.values().next();
     Offer {
         name: &member.name,
         state: member.state,
         endpoints: &member.endpoints,
         reachability: member.reachability,
+        is_cut_off: caller == NodeState::CutOff && !member.is_local,
         is_on_this_host: member.is_on_this_host,
         service,
         weight: service.map_or(0, |service| service.weight()),

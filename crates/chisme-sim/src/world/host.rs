@@ -84,14 +84,19 @@ impl Setup {
         self.clock_offset = today.as_secs().cast_signed() - EPOCH_MILLIS / 1_000;
     }
 
-    /// Returns the identity for a process that starts at `unix_millis`.
-    fn identity(&self, unix_millis: u64, random: u32) -> Identity {
+    /// Returns the addresses that the node should advertise.
+    pub(crate) fn endpoints(&self) -> Endpoints {
         let mut endpoints = Endpoints::default();
         for &addr in self.advertised.as_ref().unwrap_or(&self.addresses) {
             endpoints.add(addr);
         }
+        endpoints
+    }
+
+    /// Returns the identity for a process that starts at `unix_millis`.
+    fn identity(&self, unix_millis: u64, random: u32) -> Identity {
         let session = Session::new(unix_millis, random);
-        Identity { name: self.name.clone(), session, endpoints }
+        Identity { name: self.name.clone(), session, endpoints: self.endpoints() }
     }
 }
 
@@ -121,6 +126,8 @@ pub(crate) struct Host {
     pub(crate) setup: Setup,
     /// The addresses of the running process. Copied from `setup.addresses` at every start.
     pub(crate) bound: Vec<SocketAddr>,
+    /// The addresses that the running process has advertised, and that the machine no longer has.
+    pub(crate) lost_addresses: Vec<SocketAddr>,
     pub(crate) process: Option<Process>,
     /// Incremented at every process start, so that events meant for an earlier process can be
     /// discarded.
@@ -240,6 +247,7 @@ impl Host {
             max_freeze: config.detector.busy_timeout,
             setup: Setup::new(label, address, config),
             bound: Vec::new(),
+            lost_addresses: Vec::new(),
             process: None,
             run: 0,
             is_on: false,
@@ -269,7 +277,6 @@ impl Host {
         let node = panics::node(|| Node::new(config, identity, seed, local))
             .unwrap_or_else(|error| panic!("{}: {error}", self.label));
         let node = Member::Chisme(Box::new(node));
-        self.bound = self.setup.addresses.clone();
         self.ran = self.running_time(now);
         self.process = Some(Process {
             node,
@@ -289,6 +296,7 @@ impl Host {
             term: None,
         });
         self.run += 1;
+        self.lost_addresses.clear();
         self.good_seeds.clear();
         let mut view = std::mem::take(&mut self.log.view);
         view.clear();

@@ -18,22 +18,28 @@ impl World {
     /// Starts a process on a machine, which must not already be running one.
     pub(crate) fn start(&mut self, index: usize) {
         self.configure_addresses(index);
-        let now = self.now;
+        self.bind(index);
         let host = &mut self.hosts[index];
-        for addr in std::mem::take(&mut host.bound) {
-            // Release the old address, unless another machine has taken it over.
-            if self.machine_by_addr.get(&addr) == Some(&index) {
-                self.machine_by_addr.remove(&addr);
-            }
-        }
         host.is_on = true;
-        host.start(now);
-        for &addr in &host.bound {
-            self.machine_by_addr.insert(addr, index);
-        }
+        host.start(self.now);
         self.notify(|observer, world| observer.started(world, index));
         self.drain(index);
         self.begin_candidacy(index);
+    }
+
+    /// Moves a machine's socket to the addresses in its setup.
+    pub(super) fn bind(&mut self, index: usize) {
+        let host = &mut self.hosts[index];
+        for addr in &host.bound {
+            // Release the old address, unless another machine has taken it over.
+            if self.machine_by_addr.get(addr) == Some(&index) {
+                self.machine_by_addr.remove(addr);
+            }
+        }
+        host.bound = host.setup.addresses.clone();
+        for &addr in &host.bound {
+            self.machine_by_addr.insert(addr, index);
+        }
     }
 
     pub(crate) fn start_if_gone(&mut self, index: usize) {

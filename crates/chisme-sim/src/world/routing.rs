@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme_proto::{Command, DEFAULT_PORT, Endpoints, Input, Instant};
+use chisme_proto::{Command, DEFAULT_PORT, Input, Instant};
 
 use super::World;
 use super::event::{PendingProbe, Scheduled, Sent};
@@ -107,31 +107,46 @@ impl World {
                 self.machine_by_addr.insert(addr, index);
             }
         }
-        let run = host.run;
-        self.schedule(
-            self.now + ADDRESS_POLL_INTERVAL,
-            Scheduled::AddressesCompared { host: index, run },
-        );
+        self.poll_addresses_soon(index);
         true
+    }
+
+    /// Replaces a machine's addresses with unused ones. Its process keeps running, and notices at
+    /// the next address poll. Returns `false` if no process is running.
+    pub(crate) fn change_address(&mut self, index: usize) -> bool {
+        let old = self.hosts[index].setup.endpoints();
+        self.readdress(index);
+        self.configure_addresses(index);
+        let host = &mut self.hosts[index];
+        if host.process.is_none() {
+            return false;
+        }
+        let new = host.setup.endpoints();
+        host.lost_addresses.extend(old.all().filter(|addr| !new.contains(*addr)));
+        self.bind(index);
+        self.poll_addresses_soon(index);
+        true
+    }
+
+    fn poll_addresses_soon(&mut self, index: usize) {
+        let poll = Scheduled::AddressesCompared { host: index, run: self.hosts[index].run };
+        self.schedule(self.now + ADDRESS_POLL_INTERVAL, poll);
     }
 
     /// Passes the host's current addresses to its node, unless the advertised address was
     /// configured explicitly.
     pub(super) fn compare_addresses(&mut self, index: usize, run: u64) {
         let host = &self.hosts[index];
-        if host.run != run || !host.setup.config.endpoint_is_guess {
+        let is_configured = host.setup.advertised.is_some() && !host.setup.config.endpoint_is_guess;
+        if host.run != run || is_configured {
             return;
         }
         if host.is_frozen() {
             let again = Scheduled::AddressesCompared { host: index, run };
             return self.schedule(self.now + ADDRESS_POLL_INTERVAL, again);
         }
-        let mut endpoints = Endpoints::default();
-        for &addr in host.setup.advertised.iter().flatten() {
-            endpoints.add(addr);
-        }
-        // If the host has lost all its addresses, keep advertising the old ones, since they may
-        // come back.
+        let endpoints = host.setup.endpoints();
+        // A host without addresses would advertise loopback, which no other machine can use.
         if !endpoints.is_empty() {
             let all = host.setup.config.addresses.clone();
             self.feed(index, Input::Command(Command::SetAddresses { endpoints, all }));

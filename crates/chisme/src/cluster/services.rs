@@ -29,6 +29,9 @@ impl Cluster {
     /// [preference](crate::Builder::prefer). The local instance comes first, then the others in
     /// random order. The list may be incomplete until the node is [ready](Self::ready).
     ///
+    /// While this node is cut off from all its peers, the list has only its own instances of the
+    /// service, if there are any.
+    ///
     /// ```no_run
     /// # fn run(cluster: &chisme::Cluster) {
     /// if let Some(billing) = cluster.instances("billing").first() {

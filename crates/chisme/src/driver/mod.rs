@@ -188,6 +188,11 @@ impl Driver {
         if matches!(woken_by, Some(Step::Stop)) {
             return self.step(Step::Stop).await;
         }
+        // Check the addresses before reading, so that no answer advertises an old address.
+        if let Some(Addresses { endpoints, all, .. }) = self.socket.transport.changed_addresses() {
+            tracing::info!(%endpoints, "this host's addresses changed");
+            self.step(Step::Input(Input::Command(Command::SetAddresses { endpoints, all }))).await;
+        }
         // Read before firing a timer. Otherwise a busy node could time out a probe whose Ack is
         // already in its socket buffer, and suspect a healthy peer.
         self.step(Step::Read).await;
@@ -208,10 +213,6 @@ impl Driver {
         }
         if self.has_stopped() {
             return;
-        }
-        if let Some(Addresses { endpoints, all, .. }) = self.socket.transport.changed_addresses() {
-            tracing::info!(%endpoints, "this host's addresses changed");
-            self.step(Step::Input(Input::Command(Command::SetAddresses { endpoints, all }))).await;
         }
         let has_published = self.publisher.version() != version;
         debug_assert!(!has_published || self.snapshot_is_complete(), "events report each change");

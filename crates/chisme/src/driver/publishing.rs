@@ -137,6 +137,8 @@ impl Driver {
             }
             if !changed.is_empty() {
                 published.version = self.publisher.version;
+            }
+            if !changed.is_empty() || connectivity.state != self.publisher.state {
                 published.update(&self.node, &self.clock, changed);
             }
         });
@@ -171,9 +173,7 @@ impl Driver {
         self.publisher.not_ready = connectivity.not_ready;
         self.publish();
         self.publisher.snapshots.modify(|published| {
-            if has_departed_changed {
-                published.update(&self.node, &self.clock, Vec::new());
-            }
+            published.update(&self.node, &self.clock, Vec::new());
             if has_state_changed {
                 published.connectivity = self.node.reach();
             }

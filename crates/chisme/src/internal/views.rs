@@ -46,6 +46,9 @@ pub trait MemberExt {
     /// Sets the round-trip time of a member that does not come from a running node.
     fn set_rtt(&mut self, rtt: Duration);
 
+    /// Returns whether the member is down, or this node is cut off from all its peers.
+    fn is_in_last_view(&self) -> bool;
+
     /// Returns whether the service has a loopback address on another host.
     fn is_out_of_reach(&self, service: &Service) -> bool;
 
@@ -102,6 +105,10 @@ impl MemberExt for Member {
 
     fn set_rtt(&mut self, rtt: Duration) {
         self.context.set_rtt(self.session, rtt);
+    }
+
+    fn is_in_last_view(&self) -> bool {
+        Self::is_in_last_view(self)
     }
 
     fn is_out_of_reach(&self, service: &Service) -> bool {

@@ -44,12 +44,16 @@ impl AddressWatch {
         }
         self.next_check = now + MIN_COMPARE_INTERVAL;
         let is_overdue = self.compared.is_none_or(|at| now - at >= MAX_COMPARE_INTERVAL);
-        let is_notified = self.notifications.as_ref().is_none_or(AddressNotifications::discard);
-        if !is_notified && !is_overdue {
+        if !self.take_notification() && !is_overdue {
             return false;
         }
         self.compared = Some(now);
         true
+    }
+
+    /// Like `take_change`, but without the rate limit. Without netlink, this is always true.
+    pub(crate) fn take_notification(&mut self) -> bool {
+        self.notifications.as_ref().is_none_or(AddressNotifications::discard)
     }
 
     /// Waits until the addresses may have changed. Cancel safe.

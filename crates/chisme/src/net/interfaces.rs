@@ -16,26 +16,30 @@ use crate::system::os::temporary_addresses;
 pub(crate) struct GuessedEndpoints {
     bound: Vec<SocketAddr>,
     last: Endpoints,
+    has_gone_offline: bool,
     changes: AddressWatch,
 }
 
 impl GuessedEndpoints {
     pub(crate) fn new(bound: Vec<SocketAddr>, endpoints: Endpoints) -> Self {
-        Self { bound, last: endpoints, changes: AddressWatch::start() }
+        Self { bound, last: endpoints, has_gone_offline: false, changes: AddressWatch::start() }
     }
 
-    /// Returns the new endpoints and all host addresses, if the endpoints have changed. An offline
-    /// host keeps its old endpoints, because it may get them back.
+    /// Returns the new endpoints and all host addresses, if the endpoints have changed. A host that
+    /// has lost its last address gets loopback endpoints, as it does when it starts offline.
     pub(crate) fn changed(&mut self) -> Option<(Endpoints, Vec<IpAddr>)> {
-        if !self.changes.take_change() {
+        // A host that has gone offline must notice at once that it is back. Otherwise it would tell
+        // its peers on other hosts to call its services at a loopback address.
+        let may_be_back = self.has_gone_offline && self.changes.take_notification();
+        if !may_be_back && !self.changes.take_change() {
             return None;
         }
         let (endpoints, _) = guess(&self.bound);
-        let is_connected = endpoints.iter().any(|addr| !addr.ip().is_loopback());
-        if !is_connected || endpoints == self.last {
+        if endpoints == self.last {
             return None;
         }
         self.last = endpoints;
+        self.has_gone_offline = endpoints.iter().all(|addr| addr.ip().is_loopback());
         Some((endpoints, addresses()))
     }
 }
@@ -72,7 +76,6 @@ fn guess(bound: &[SocketAddr]) -> (Endpoints, bool) {
             continue;
         }
         guessed = true;
-        let takes_both = addr.is_ipv6() && bound.len() == 1;
         // Prefer the default route's source address, but list the other addresses too, because
         // peers may be on another network.
         let all = addresses();
@@ -85,7 +88,7 @@ fn guess(bound: &[SocketAddr]) -> (Endpoints, bool) {
         candidates.extend(&all);
         for ip in candidates {
             let is_usable = is_routable(&ip) || all.contains(&ip);
-            if is_usable && (takes_both || ip.is_ipv4() == addr.is_ipv4()) {
+            if is_usable && (is_dual_stack(bound) || ip.is_ipv4() == addr.is_ipv4()) {
                 endpoints.add(SocketAddr::new(ip, addr.port()));
             }
         }
@@ -94,15 +97,20 @@ fn guess(bound: &[SocketAddr]) -> (Endpoints, bool) {
         // No usable address was found. Fall back to loopback, which peers on the same host can
         // still reach.
         for &addr in bound {
-            let loopback = if addr.is_ipv4() {
-                IpAddr::V4(Ipv4Addr::LOCALHOST)
-            } else {
-                IpAddr::V6(Ipv6Addr::LOCALHOST)
-            };
-            endpoints.set(SocketAddr::new(loopback, addr.port()));
+            if addr.is_ipv4() || is_dual_stack(bound) {
+                endpoints.set((Ipv4Addr::LOCALHOST, addr.port()).into());
+            }
+            if addr.is_ipv6() {
+                endpoints.set((Ipv6Addr::LOCALHOST, addr.port()).into());
+            }
         }
     }
     (endpoints, guessed)
+}
+
+/// Returns whether the node has a single socket, which takes both IPv4 and IPv6.
+fn is_dual_stack(bound: &[SocketAddr]) -> bool {
+    matches!(bound, [only] if only.ip() == Ipv6Addr::UNSPECIFIED)
 }
 
 /// Returns whether `ip` is routable: not loopback, unspecified or link-local.

@@ -30,7 +30,7 @@ impl PartialEq for Instance {
         if a.name != b.name || a.session != b.session || a.is_local != b.is_local {
             return false;
         }
-        if a.is_on_this_host != b.is_on_this_host {
+        if a.is_on_this_host != b.is_on_this_host || a.is_cut_off != b.is_cut_off {
             return false;
         }
         if a.state != b.state || a.is_busy != b.is_busy || a.reachability != b.reachability {
@@ -88,8 +88,9 @@ impl Instance {
         self.addrs().next()
     }
 
-    /// Returns whether calls may fail because the member is suspect, or because the service is at
-    /// the address of a member that is unreachable from this node.
+    /// Returns whether calls may fail because the member is suspect, because this node is cut off
+    /// from all its peers, or because the service is at the address of a member that is unreachable
+    /// from this node.
     pub fn is_in_doubt(&self) -> bool {
         self.member.offer(Some(&self.service)).is_in_doubt()
     }
@@ -109,15 +110,16 @@ mod tests {
         #[rustfmt::skip]
         let Member {
             name: _, session: _, state: _, is_busy: _, is_local: _, is_on_this_host: _,
-            reachability: _, endpoints: _, host_ip: _, record: _,
+            reachability: _, is_cut_off: _, endpoints: _, host_ip: _, record: _,
             is_forgotten: _, down_cause: _, since: _, is_record_known: _, context: _,
         } = *usual.member;
-        let changes: [fn(&mut Member); 10] = [
+        let changes: [fn(&mut Member); 11] = [
             |member| member.name = Member::started("b@h", 1).name,
             |member| member.session = Session::new(2, 0),
             |member| member.state = MemberState::Suspect,
             |member| member.is_busy = true,
             |member| member.is_local = true,
+            |member| member.is_cut_off = true,
             |member| member.is_on_this_host = true,
             |member| member.reachability = Reachability::Unreachable,
             |member| member.endpoints.set(([10, 0, 0, 1], 4747).into()),

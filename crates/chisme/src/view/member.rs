@@ -49,6 +49,8 @@ pub struct Member {
     /// arrived in time, exceed the [memory limit](crate::Builder::max_record_memory), or belong to
     /// a member that departed long ago. An `Updated` event reports if they arrive later.
     pub is_record_known: bool,
+    /// Whether the member is up, and this node is cut off from all its peers. Set by the snapshot.
+    pub(crate) is_cut_off: bool,
     /// The host's local address. Set only for this node and only if it advertises a NAT address.
     pub(crate) host_ip: Option<IpAddr>,
     pub(crate) context: NodeContext,
@@ -67,6 +69,7 @@ impl Member {
             session: view.session,
             endpoints: view.endpoints,
             reachability: view.reachability,
+            is_cut_off: false,
             host_ip: view.host_ip,
             since,
             is_local: view.is_local,
@@ -89,6 +92,7 @@ impl Member {
             session: Session::new(unix_millis, 0),
             endpoints: Endpoints::default(),
             reachability: Reachability::Reachable,
+            is_cut_off: false,
             host_ip: None,
             since: SystemTime::UNIX_EPOCH + Duration::from_millis(unix_millis),
             is_local: false,
@@ -157,10 +161,15 @@ impl Member {
     }
 
     /// Returns whether calls may fail because the member is suspect, or
-    /// [unreachable](Self::reachability) from this node. A member that was not probed yet is not in
-    /// doubt.
+    /// [unreachable](Self::reachability) from this node. While this node is cut off, all other
+    /// members of its snapshot are in doubt. A member that was not probed yet is not in doubt.
     pub fn is_in_doubt(&self) -> bool {
         self.offer(None).is_in_doubt()
+    }
+
+    /// Returns whether this node only remembers the member from before it was cut off.
+    pub(crate) fn is_in_last_view(&self) -> bool {
+        self.offer(None).is_in_last_view()
     }
 
     /// Returns the input of the selection rule for this member, or for one of its services.
@@ -171,6 +180,7 @@ impl Member {
             state: self.state,
             endpoints: &self.endpoints,
             reachability: self.reachability,
+            is_cut_off: self.is_cut_off,
             is_on_this_host: self.is_on_this_host,
             service,
             weight: service.map_or(1, |service| service.weight()),

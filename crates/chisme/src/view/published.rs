@@ -27,8 +27,10 @@ impl Published {
     /// Captures the node's complete current state.
     pub(crate) fn of(node: &Node, clock: &Clock, version: u64, prefer: &[String]) -> Self {
         let others = node.members().into_iter().map(|view| clock.member(view));
-        let snapshot = Arc::new(Snapshot::new(clock.member(node.local()), others).prefer(prefer));
-        Self { version, snapshot, connectivity: node.reach(), refusal: None, stopped: None }
+        let connectivity = node.reach();
+        let mut snapshot = Snapshot::new(clock.member(node.local()), others).prefer(prefer);
+        snapshot.follow_state(connectivity.state);
+        Self { version, snapshot: Arc::new(snapshot), connectivity, refusal: None, stopped: None }
     }
 
     /// Returns whether the node is running and has not started to leave.
@@ -51,7 +53,7 @@ impl Published {
     }
 
     /// Refreshes the snapshot's entries for this node, departed members and the members in
-    /// `changed`.
+    /// `changed`, and for all members if the node has been cut off or has reconnected.
     pub(crate) fn update(&mut self, node: &Node, clock: &Clock, mut changed: Vec<NodeName>) {
         for member in self.snapshot.departed().iter().filter(|member| !member.is_local) {
             // Check every departed member, because the node emits no event when it drops a departed
@@ -67,6 +69,7 @@ impl Published {
         let is_member = self.is_member();
         // This clones the snapshot only if a reader still holds it.
         let snapshot = Arc::make_mut(&mut self.snapshot);
+        snapshot.follow_state(node.reach().state);
         if is_member {
             snapshot.set(clock.member(node.local()));
         }

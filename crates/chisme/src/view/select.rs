@@ -96,8 +96,9 @@ fn id(target: &impl Target) -> &str {
 ///
 /// 1. Targets that take no requests are excluded: those with weight 0, services that are not
 ///    running, and services at a loopback address of another host.
-/// 2. Targets on members that are down are excluded, unless no other target remains. The
-///    nearest of them are then the result. Only an isolated agent's last known view has them.
+/// 2. While this node is cut off from all its peers, their targets are only its last known view.
+///    They are excluded, unless no other target remains. The nearest of them are then the result.
+///    The same holds for targets on members that are down.
 /// 3. Targets [in doubt](Instance::is_in_doubt) are excluded, unless they are the majority: the
 ///    fault is then more likely this node's (Envoy's panic threshold).
 /// 4. A target is excluded if a nearer target is not in doubt.

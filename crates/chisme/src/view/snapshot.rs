@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chisme_proto::NodeName;
+use chisme_proto::{NodeName, NodeState};
 
 use super::instance::Instance;
 use super::instance_index::InstanceIndex;
@@ -22,6 +22,8 @@ pub struct Snapshot {
     local: Member,
     /// The tag keys of the node's [`Preference`].
     prefer: Arc<[String]>,
+    /// Whether the node is cut off, so that the other members are its last view.
+    is_cut_off: bool,
 }
 
 impl Snapshot {
@@ -41,7 +43,7 @@ impl Snapshot {
         for member in &members {
             index.add(member);
         }
-        Self { members, departed, index, local, prefer: Arc::default() }
+        Self { members, departed, index, local, prefer: Arc::default(), is_cut_off: false }
     }
 
     /// Sets the preference for nearby instances, as [`Builder::prefer`](crate::Builder::prefer)
@@ -57,9 +59,22 @@ impl Snapshot {
         Preference::near(&self.local, Arc::clone(&self.prefer))
     }
 
+    /// Follows the node's state. While the node is cut off, the other members are its last view.
+    pub(crate) fn follow_state(&mut self, state: NodeState) {
+        let is_cut_off = state == NodeState::CutOff;
+        if self.is_cut_off == is_cut_off {
+            return;
+        }
+        self.is_cut_off = is_cut_off;
+        for member in self.members.clone() {
+            self.set(member);
+        }
+    }
+
     /// Adds a member, or replaces the member of the same name.
     pub(crate) fn set(&mut self, member: Member) {
         let mut member = Member { is_local: member.name == self.local.name, ..member };
+        member.is_cut_off = self.is_cut_off && member.state.is_up() && !member.is_local;
         if member.is_local {
             member.is_on_this_host = true;
             self.local = member.clone();
@@ -98,7 +113,14 @@ impl Snapshot {
         let mut index = previous.index.clone();
         index.update(&previous.members, &members);
         let prefer = Arc::clone(&self.prefer);
-        Self { members, departed, index, local: self.local.clone(), prefer }
+        Self {
+            members,
+            departed,
+            index,
+            local: self.local.clone(),
+            prefer,
+            is_cut_off: self.is_cut_off,
+        }
     }
 
     /// Removes a peer that the node has forgotten.
@@ -273,6 +295,22 @@ mod tests {
         }
         expected.sort_by_key(|one| !one.member.is_local);
         assert_eq!(snapshot.running_instances(name), expected);
+    }
+
+    #[test]
+    fn last_view_does_not_shrink_while_its_members_go_down() {
+        let web = |name| {
+            let mut member = Member::started(name, 1);
+            member.record = Record::default().with_service(Service::new("web", 80)).into();
+            member
+        };
+        let mut snapshot =
+            Snapshot::new(Member::started("proxy@h", 1), ["a@h", "b@h", "c@h"].map(web));
+        snapshot.follow_state(NodeState::CutOff);
+        snapshot.set(Member { state: MemberState::Down, ..web("a@h") });
+        snapshot.set(Member { state: MemberState::Suspect, ..web("b@h") });
+        let listing = snapshot.with_listed(snapshot.departed().to_vec(), &snapshot);
+        assert_eq!(listing.instances("web").len(), 3);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use chisme_sim::{SimCluster, millis, secs};
 use crate::engine::scenario_reference::accepted;
 
 /// Examples of every fault kind, in scenario file syntax. Faults in the same entry start together.
-const EACH: [&[&str]; 42] = [
+const EACH: [&[&str]; 43] = [
     &["link = { from = 'node[0]', to = 'rest', both_ways = true, is = { loss = 0.5 } }"],
     &[
         "link = { from = 'all', to = 'all', is = { duplicate = 0.3, reorder = 0.3, corrupt = 0.1 } }",
@@ -60,6 +60,7 @@ const EACH: [&[&str]; 42] = [
     &["kill = 'random(2)'"],
     &["partition = { between = ['node[1]', 'node[2..5]'] }"],
     &["partition = [['n0', 'n1'], ['n2']]"],
+    &["change_address = 'node[1..5]'"],
 ];
 
 fn eight(seed: u64) -> SimCluster {

@@ -5,7 +5,8 @@
 //!
 //! - While the node is joining, the catalog is [`Unavailable`], so proxies keep their backends.
 //! - While the node is isolated, lost members keep their last known services for the stale timeout.
-//!   `select::best` offers them only to a query that finds no other instance.
+//!   `select::best` offers them, and those of the peers that are not down yet, only to a query that
+//!   finds no other instance.
 //! - Otherwise, a down member's services are listed as failing for the down retention period.
 //!
 //! While any member's record is missing, a service with no known instances is also [`Unavailable`].

@@ -261,6 +261,7 @@ fn is_same_host(old: &Member, new: &Member) -> bool {
     old.name == new.name
         && old.state == new.state
         && old.is_in_doubt() == new.is_in_doubt()
+        && old.is_in_last_view() == new.is_in_last_view()
         && old.is_on_this_host == new.is_on_this_host
         && old.endpoints() == new.endpoints()
         && old.service_ips().eq(new.service_ips())

@@ -151,7 +151,7 @@ impl Member {
             forgotten: member.is_forgotten,
             down_cause: member.down_cause.as_ref().map(DownCause::from),
             addrs: member.addrs().collect(),
-            reachability: match member.reachability {
+            reachability: match reachability(member) {
                 Reachability::Reachable => None,
                 other => Some(other.to_string()),
             },
@@ -167,6 +167,15 @@ impl Member {
             services: Vec::new(),
         }
     }
+}
+
+/// Returns a member's reachability. A node that is cut off reaches none of its peers, whatever
+/// their last address tests have found.
+fn reachability(member: &chisme::Member) -> Reachability {
+    if member.state.is_up() && member.is_in_last_view() {
+        return Reachability::Unreachable;
+    }
+    member.reachability
 }
 
 impl From<chisme::Member> for Member {

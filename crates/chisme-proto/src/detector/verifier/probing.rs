@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use rand::RngExt;
+
 use super::Verifier;
 use super::host_probe::{needs_answer, needs_relayed_answer, probe_host};
 use super::state::{State, Verification, is_early_exit_report};
-use crate::context::{Context, Transmission};
+use crate::context::{Action, Context, Transmission};
 use crate::membership::Entry;
 use crate::wire::{DetectorMessage, Probe, Relay};
 use crate::{DownReason, ProbeId};
@@ -38,6 +40,11 @@ const LAST_CALL_RELAYS: usize = 32;
 const WAITING_MEMBERS_PER_TIMEOUT: usize = 64;
 const MAX_WAITING_TIMEOUTS: usize = 4;
 
+/// How many of the nodes in the `Waiting` state probe the suspect in each interval, on average. The
+/// others ask a random peer instead. A suspect with services is known to the whole cluster, and
+/// would otherwise get a probe from every node.
+const MAX_WAITING_PROBERS: usize = WAITING_MEMBERS_PER_TIMEOUT * MAX_WAITING_TIMEOUTS;
+
 impl Verifier {
     /// Sends a verification's next probe, along with any relayed probes and host probe that are
     /// due.
@@ -47,6 +54,9 @@ impl Verifier {
         target: &Entry,
         cx: &mut Context<'_>,
     ) {
+        if verification.state == State::Waiting && !is_turn_to_probe(target, cx) {
+            return cx.act(Action::AskAbout(verification.id));
+        }
         let transmission = transmission(verification, target);
         let token = verification.probes.token;
         let probe = Probe { token, to_exceed: verification.to_exceed };
@@ -147,6 +157,15 @@ impl Verifier {
         let soon = cx.run_time() + cx.config.detector.probe_timeout;
         self.deadline(verification, cx).is_some_and(|deadline| deadline <= soon)
     }
+}
+
+/// Returns whether this node is among the [`MAX_WAITING_PROBERS`] of a `suspect` in this interval.
+fn is_turn_to_probe(suspect: &Entry, cx: &mut Context<'_>) -> bool {
+    let nodes = cx.members.up();
+    if nodes <= MAX_WAITING_PROBERS || !suspect.has_services() {
+        return true;
+    }
+    cx.rng.random_range(..nodes) < MAX_WAITING_PROBERS
 }
 
 /// Returns how to send the next probe. Watching for an ICMP refusal needs a dedicated socket, so

@@ -18,7 +18,7 @@ use crate::types::{BucketBits, Id, Index, NameHash};
 use crate::wire::envelope::MIN_DATAGRAM;
 use crate::wire::{Body, SyncBody, SyncPage};
 use crate::{DownReason, Instant, Usage};
-use pages::{MAX_POSTPONED, PageRequest, Postponed, ask_about_a_down_member};
+use pages::{MAX_POSTPONED, PageRequest, Postponed, ask_about};
 
 /// The interval between rounds while membership is changing. It doubles after each quiet round.
 const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(200);
@@ -209,8 +209,10 @@ impl AntiEntropy {
         } else {
             let digest = cx.cluster_digest().to_u64();
             cx.send_to(to, Body::Sync(SyncBody::Digest(digest)));
-            if self.wait > BUSY_ROUND_INTERVAL {
-                ask_about_a_down_member(to, cx);
+            if self.wait > BUSY_ROUND_INTERVAL
+                && let Some(down) = cx.members.random_down(cx.rng)
+            {
+                ask_about(down, to, cx);
             }
         }
         let at = cx.now + cx.jittered(self.wait);
@@ -313,6 +315,13 @@ impl AntiEntropy {
         let digests = cx.bucket_digests().shortened(bucket_bits, cx.rng.random());
         cx.send_to(to, Body::Sync(SyncBody::Buckets(Box::new(digests), longest)));
     }
+}
+
+/// Asks a random peer what it knows about `member`.
+pub(crate) fn ask_a_peer_about(member: Id, cx: &mut Context<'_>) {
+    let Some(member) = cx.members.get(&member) else { return };
+    let Some(peer) = cx.members.random_preferring_path(cx.rng) else { return };
+    ask_about(member, peer.id(), cx);
 }
 
 /// Returns the maximum round interval under churn.

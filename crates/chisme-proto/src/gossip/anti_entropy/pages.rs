@@ -70,6 +70,9 @@ impl AntiEntropy {
             }
             return;
         }
+        if is_about_one_member(above) {
+            send_rows(to, &forgotten(buckets, cx), above, cx);
+        }
         for n in 1..=PAGE_WINDOW {
             let mut rows = rows(buckets, above, NameHash::MAX, MAX_PAGE_ROWS + 1, cx, |row| {
                 !is_hearsay(row, cx)
@@ -126,17 +129,17 @@ impl AntiEntropy {
     ) {
         self.differed |= differed;
         let downs = contested(page, cx);
-        // A page about a down member is short, and must not hide the loss of long pages.
-        if !is_about_a_down_member(page) {
+        // A page about one member is short, and must not hide the loss of long pages.
+        if !is_about_one_member(page.above) {
             self.track_comparison(page, from, &downs, cx);
         }
         if !downs.is_empty() && self.pages.allow(addr, cx.now) {
-            send_rows(from, &downs, cx);
+            send_rows(from, &downs, None, cx);
         }
         if page.complete {
             let lacking = lacking(page, cx);
             if !lacking.is_empty() && self.pages.allow(addr, cx.now) {
-                send_rows(from, &lacking, cx);
+                send_rows(from, &lacking, None, cx);
             }
         }
         if page.waits_for_request {
@@ -183,22 +186,37 @@ impl AntiEntropy {
     }
 }
 
-/// Picks a random down member and asks the peer `to` for the page that covers it. If the peer knows
-/// that the member has left, the page says so.
+/// Asks the peer `to` for the page that covers `member`.
 ///
-/// A member may leave on the other side of a partition while this node considers it down. Comparing
-/// digests cannot reveal that leave, because digests cover only members that are up.
-pub(super) fn ask_about_a_down_member(to: Id, cx: &mut Context<'_>) {
-    let Some(member) = cx.members.random_down(cx.rng) else { return };
+/// Digests only say who is up. So comparing them does not reveal that this node has missed a
+/// suspect's refutation, or that a down member has left or was removed by a user.
+pub(super) fn ask_about(member: &Entry, to: Id, cx: &mut Context<'_>) {
     let buckets = BucketSet::smallest_with(member.hash());
     let above = NameHash::default();
     let longest = u16::try_from(cx.local.mtu).unwrap_or(u16::MAX);
     cx.send_to(to, Body::Sync(SyncBody::Next { buckets, above, longest }));
 }
 
-/// Returns whether `page` answers [`ask_about_a_down_member`]. No other request starts above zero.
-fn is_about_a_down_member(page: &SyncPage) -> bool {
-    page.above == Some(NameHash::default())
+/// Returns whether a range that starts `above` a hash comes from [`ask_about`]. No other request
+/// starts above zero.
+fn is_about_one_member(above: Option<NameHash>) -> bool {
+    above == Some(NameHash::default())
+}
+
+/// Returns rows for the members in `buckets` that a user has removed.
+fn forgotten(buckets: BucketSet, cx: &Context<'_>) -> Vec<SyncRow> {
+    let mut rows = Vec::new();
+    // A node that has lost its name marks all members as forgotten, without any user's request.
+    if cx.local.has_yielded_name {
+        return rows;
+    }
+    for entry in cx.members.within(buckets, None, NameHash::MAX) {
+        if entry.status.is_forgotten && entry.was_listed() && entry.endpoints().are_usable() {
+            let update = cx.members.update_about(entry, cx.now);
+            rows.push(SyncRow { update, progress: Progress::default() });
+        }
+    }
+    rows
 }
 
 /// Returns rows for the members that `page` lists as up but this node considers down.
@@ -226,11 +244,11 @@ fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
 }
 
 /// Sends `rows` in at most [`PAGE_WINDOW`] partial pages, which count as a single page for rate
-/// limiting.
-fn send_rows(to: Id, rows: &[SyncRow], cx: &mut Context<'_>) {
+/// limiting. `above` marks the pages that [are about one member](is_about_one_member).
+fn send_rows(to: Id, rows: &[SyncRow], above: Option<NameHash>, cx: &mut Context<'_>) {
     let room = room_for_rows(&BucketSet::default(), cx.local.mtu, cx);
     for on_page in pack(rows, room).take(PAGE_WINDOW) {
-        send_page(to, SyncPage { rows: on_page.to_vec(), ..SyncPage::default() }, cx);
+        send_page(to, SyncPage { above, rows: on_page.to_vec(), ..SyncPage::default() }, cx);
     }
 }
 

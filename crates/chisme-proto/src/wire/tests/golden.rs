@@ -221,7 +221,7 @@ fn sender_flags() {
     ] {
         check_body(name, &Sender { flags, ..sender() }, &Body::Lifeline);
     }
-    assert_eq!(Flags::from_u32(0x79), has_record, "unknown flags are ignored");
+    assert_eq!(Flags::from_u32(0x71), has_record, "unknown flags are ignored");
 }
 
 #[test]

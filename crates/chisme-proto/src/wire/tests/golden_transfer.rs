@@ -1,11 +1,12 @@
 //! Golden vectors of records, messages and Transfer bodies, in `golden_transfer.txt`.
 
 use super::golden::{check, check_body_in, hex, sender};
+use super::read_record;
 use crate::types::{MAX_PUBLISHED_BYTES, NameHash};
 use crate::wire::envelope::{self, HEADER_LEN, MAX_BODY, MAX_DATAGRAM, MIN_DATAGRAM};
 use crate::wire::{
     Body, Checkpoint, ContentId, Fragment, FragmentSet, Item, Kind, Origin, Request, apply_delta,
-    delta_between, message_from_bytes, message_to_bytes, parse, record_from_bytes, record_to_bytes,
+    delta_between, message_from_bytes, message_to_bytes, parse, record_to_bytes,
 };
 use crate::{MAX_MESSAGE_BYTES, MAX_NAME_LEN, Record, Service, ServiceStatus, Session};
 
@@ -37,16 +38,16 @@ fn record_content() {
         .with_weight(7)
         .with_metadata("proto", "grpc");
     let record = Record::default().with_tags(tags).with_service(billing);
-    let bytes = record_to_bytes(&record);
+    let bytes = record_to_bytes(&record, None);
     check(FIXTURE, "content", &hex(&bytes));
-    assert_eq!(record_from_bytes(&bytes), Ok(record.clone()));
+    assert_eq!(read_record(&bytes), Ok(record.clone()));
     // Later versions may append fields after the candidacies. An unknown status is read as Paused.
     let mut longer = bytes.clone();
     longer.extend([0, 9]);
-    assert_eq!(record_from_bytes(&longer), Ok(record));
+    assert_eq!(read_record(&longer), Ok(record));
     let status = bytes.windows(2).position(|pair| pair == [2, 7]).expect("draining, weight 7");
     longer[status] = 200;
-    let read = record_from_bytes(&longer).expect("a record");
+    let read = read_record(&longer).expect("a record");
     assert_eq!(read.services["b-1"].status, ServiceStatus::Paused);
 }
 
@@ -61,7 +62,7 @@ fn service_statuses() {
         ServiceStatus::Failing,
     ] {
         let record = Record::default().with_service(Service::new("web", 80).with_status(status));
-        lines.push(hex(&record_to_bytes(&record)));
+        lines.push(hex(&record_to_bytes(&record, None)));
     }
     check(FIXTURE, "content: each service status", &lines.join("\n"));
 }
@@ -162,5 +163,5 @@ fn record_with_many_tags_round_trips() {
     let tags = (0..10_000).map(|n| (format!("{n:x}"), String::new())).collect();
     let record = Record::default().with_tags(tags);
     assert_eq!(record.check(), Ok(()));
-    assert!(record_from_bytes(&record_to_bytes(&record)) == Ok(record), "it is another");
+    assert!(read_record(&record_to_bytes(&record, None)) == Ok(record), "it is another");
 }

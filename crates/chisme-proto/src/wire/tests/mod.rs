@@ -11,3 +11,10 @@ mod golden_lease;
 mod golden_sync;
 mod golden_transfer;
 mod records;
+
+use super::{Malformed, Published};
+use crate::Record;
+
+fn read_record(bytes: &[u8]) -> Result<Record, Malformed> {
+    Published::read(1, bytes.to_vec()).map(|published| Record::clone(&published.record))
+}

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
 
-use crate::wire::{record_from_bytes, record_to_bytes};
+use super::read_record;
+use crate::wire::record_to_bytes;
 use crate::{
     MAX_KEY_BYTES, MAX_RECORD_BYTES, Record, RecordEdit, RecordError, Service, ServiceStatus, Tags,
 };
@@ -43,14 +44,14 @@ proptest! {
     #[test]
     fn encoded_record_round_trips(record in a_record()) {
         assert_eq!(record.check(), Ok(()));
-        let bytes = record_to_bytes(&record);
+        let bytes = record_to_bytes(&record, None);
         assert_eq!(bytes.len(), record.encoded_len());
-        assert_eq!(record_from_bytes(&bytes), Ok(record));
+        assert_eq!(read_record(&bytes), Ok(record));
     }
 
     #[test]
     fn random_bytes_respect_record_limits(bytes in vec(any::<u8>(), 0..600)) {
-        if let Ok(record) = record_from_bytes(&bytes) {
+        if let Ok(record) = read_record(&bytes) {
             assert_eq!(record.check(), Ok(()));
             assert!(record.encoded_len() <= bytes.len());
         }
@@ -62,12 +63,12 @@ proptest! {
         record in a_record(),
         damage in vec((any::<usize>(), any::<u8>()), 1..5),
     ) {
-        let mut bytes = record_to_bytes(&record);
+        let mut bytes = record_to_bytes(&record, None);
         for (at, mask) in damage {
             let at = at % bytes.len();
             bytes[at] ^= mask;
         }
-        if let Ok(record) = record_from_bytes(&bytes) {
+        if let Ok(record) = read_record(&bytes) {
             assert_eq!(record.check(), Ok(()));
         }
     }
@@ -100,11 +101,11 @@ fn one_value_may_use_the_whole_record() {
     // The tag and service counts, the key and the two length prefixes take up 7 bytes.
     let longest = "v".repeat(MAX_RECORD_BYTES - 7);
     let record = Record::default().edited(RecordEdit::SetTags(tag("a", &longest))).expect("fits");
-    assert!(record_from_bytes(&record_to_bytes(&record)) == Ok(record));
+    assert!(read_record(&record_to_bytes(&record, None)) == Ok(record));
 
     let longer = Record::default().with_tags([("a", longest + "v")].into());
     assert_eq!(longer.check(), Err(RecordError::TooLarge { bytes: MAX_RECORD_BYTES + 1 }));
-    assert!(record_from_bytes(&record_to_bytes(&longer)).is_err());
+    assert!(read_record(&record_to_bytes(&longer, None)).is_err());
 }
 
 #[test]

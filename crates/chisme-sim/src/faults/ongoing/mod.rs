@@ -144,6 +144,10 @@ impl Ongoing {
                 }
                 self.ended = Some(world.now);
             }
+            Fault::ChangeAddress(_) => {
+                self.apply_to_each(world, World::change_address);
+                self.ended = Some(world.now);
+            }
             Fault::DuplicateName(_) => {
                 self.twins = self.nodes.iter().map(|&node| world.start_twin(node)).collect();
             }
