@@ -87,7 +87,7 @@ pub enum RecordError {
     Address(String),
     /// The name doesn't match any service status.
     #[error("invalid service status: {0}")]
-    Status(#[source] ParseError),
+    Status(ParseError),
     /// A service with this id is already registered on this node.
     #[error(
         "the service {0:?} is already registered on this node: deregister it first, or use a different id"
