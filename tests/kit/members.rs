@@ -3,8 +3,9 @@
 use chisme::{
     Builder, Change, Cluster, Event, Events, ListChange, Member, NodeState, NotReady, Service,
 };
-use chisme_sim::{secs, seeds};
+use chisme_sim::{millis, secs, seeds};
 use chisme_test::Network;
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::{HOSTS, node};
@@ -17,6 +18,12 @@ fn database(network: &Network, host: &str) -> Builder {
 
 async fn start(network: &Network, host: &str) -> Cluster {
     database(network, host).start().await.expect("start the node")
+}
+
+/// Starts a node without seeds.
+async fn start_alone(network: &Network, host: &str) -> Cluster {
+    let builder = Cluster::builder(format!("web@{host}")).cookie(chisme_test::cookie());
+    builder.run_on(network.host(host)).start().await.expect("start the node")
 }
 
 fn rpc(member: &Member) -> Option<&str> {
@@ -164,4 +171,48 @@ async fn down_member_is_forgotten_in_a_quiet_cluster() {
     assert_eq!(observer.snapshot().departed().len(), 1);
     sleep(secs(3)).await;
     assert_eq!(observer.snapshot().departed().len(), 0);
+}
+
+/// The peer would answer only 40 separate handshakes in time.
+#[tokio::test(start_paused = true)]
+async fn concurrent_connect_calls_share_one_attempt() {
+    let network = Network::new(1);
+    let _peer = start_alone(&network, "c").await;
+    let cluster = start_alone(&network, "d").await;
+    let mut calls = JoinSet::new();
+    for _ in 0..200 {
+        let cluster = cluster.clone();
+        calls.spawn(async move { cluster.connect("c").await });
+    }
+    for result in calls.join_all().await {
+        assert_eq!(result.expect("the peer answers")[0].as_str(), "web@c");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_connect_call_does_not_fail_with_an_earlier_one() {
+    let network = Network::new(1);
+    let _peer = start_alone(&network, "c").await;
+    let cluster = start_alone(&network, "d").await;
+    network.partition(&["c"], &["d"]);
+    let later = async {
+        sleep(millis(2_900)).await;
+        network.heal();
+        cluster.connect("c").await
+    };
+    let (_, later) = tokio::join!(cluster.connect("c"), later);
+    later.expect("the peer answers");
+}
+
+#[tokio::test(start_paused = true)]
+async fn connect_call_that_exceeds_the_limit_says_so() {
+    let network = Network::new(1);
+    let cluster = start_alone(&network, "a").await;
+    let mut calls = JoinSet::new();
+    for host in 0..65 {
+        let cluster = cluster.clone();
+        calls.spawn(async move { cluster.connect(&format!("192.0.2.{host}")).await });
+    }
+    let first = calls.join_next().await.expect("there are calls").expect("no panic");
+    assert!(first.expect_err("nobody is there").to_string().contains("too many addresses"));
 }

@@ -37,7 +37,8 @@ pub(crate) struct ContactRow {
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) addr: SocketAddr,
     /// `joined`, `already_known`, `ourselves`, `other_node`, `refused`, `port_closed`,
-    /// `no_greeting`, `ignored`, `no_answer`, `not_allowed` or, for a seed, `pending`.
+    /// `no_greeting`, `ignored`, `no_answer`, `not_allowed`, `too_many_dials` or, for a seed,
+    /// `pending`.
     pub(crate) result: String,
     /// The result as human-readable text.
     pub(crate) detail: String,
@@ -102,6 +103,7 @@ impl ContactRow {
             ContactResult::Ignored(_) => "ignored",
             ContactResult::NoAnswer => "no_answer",
             ContactResult::NotAllowed => "not_allowed",
+            ContactResult::TooManyDials => "too_many_dials",
             _ => "unknown",
         };
         let detail = report.result.to_string();

@@ -33,6 +33,9 @@ pub enum ContactResult {
     Refused(Refusal),
     /// The address is outside the allowed networks.
     NotAllowed,
+    /// A `connect` request has not dialled the address, because it has too many addresses, or too
+    /// many other requests are in progress.
+    TooManyDials,
     /// There is no answer, and the TCP port was not probed: the node there has departed or has
     /// broken off the handshake, or the address cannot be dialled.
     NoAnswer,
@@ -76,6 +79,9 @@ impl fmt::Display for ContactResult {
             }
             Self::Refused(reason) => write!(f, "refused: {reason}"),
             Self::NotAllowed => f.write_str("outside of the networks that this node allows"),
+            Self::TooManyDials => f.write_str(
+                "not dialled: too many addresses at once",
+            ),
             Self::Pending => f.write_str("no result yet"),
             Self::NoAnswer => f.write_str("no answer: the node there has stopped, or is unreachable"),
             Self::PortClosed => f.write_str(

@@ -19,6 +19,13 @@ use crate::{
 /// The maximum number of concurrent `connect` requests.
 pub(super) const MAX_REQUESTS: usize = 64;
 
+/// How long further `connect` requests for the same contacts share a request's attempts. A peer
+/// answers only 20 Hellos in a burst. Later requests dial anew, so that they get the full timeout.
+const SHARING_WINDOW: Duration = Duration::from_millis(200);
+
+/// The maximum number of requests that share the attempts of another.
+const MAX_SHARERS: usize = 4_096;
+
 /// The maximum number of concurrent `ping` requests.
 pub(super) const MAX_PINGS: usize = 4_096;
 
@@ -29,10 +36,26 @@ const PING_PERIOD: Duration = Duration::from_millis(333);
 /// A pending `connect` request. It completes when all of its attempts have ended.
 #[derive(Debug)]
 pub(super) struct ConnectRequest {
+    /// The contacts that the application has asked for.
+    contacts: Vec<Contact>,
+    started: Instant,
+    /// The later requests for the same contacts, which get the same report.
+    sharers: Vec<RequestId>,
     /// One report per contact, in request order.
     reports: Vec<PendingReport>,
     /// Maps each attempt in progress to its index in `reports`.
     waiting: BTreeMap<Nonce, usize>,
+}
+
+impl ConnectRequest {
+    fn can_be_shared(&self, contacts: &[Contact], now: Instant) -> bool {
+        if now - self.started >= SHARING_WINDOW || self.sharers.len() >= MAX_SHARERS {
+            return false;
+        }
+        // Name servers shuffle their answers.
+        contacts.iter().all(|contact| self.contacts.contains(contact))
+            && self.contacts.iter().all(|contact| contacts.contains(contact))
+    }
 }
 
 /// The report for one contact. `result` stays `None` if the request completes before the contact
@@ -55,14 +78,27 @@ pub(super) struct PingRequest {
 impl Join {
     /// Dials the application's contacts and reports the results as [`Output::Connected`].
     pub(crate) fn connect(&mut self, id: RequestId, contacts: Vec<Contact>, cx: &mut Context<'_>) {
-        let mut request = ConnectRequest { reports: Vec::new(), waiting: BTreeMap::new() };
+        let mut pending = self.requests.values_mut();
+        if let Some(first) = pending.find(|first| first.can_be_shared(&contacts, cx.now)) {
+            first.sharers.push(id);
+            return;
+        }
+        let mut request = ConnectRequest {
+            contacts: contacts.clone(),
+            started: cx.now,
+            sharers: Vec::new(),
+            reports: Vec::new(),
+            waiting: BTreeMap::new(),
+        };
         let has_room = self.requests.len() < MAX_REQUESTS;
         for (index, contact) in contacts.into_iter().enumerate() {
             let addr = canonical(contact.addr);
             let mut result = None;
             if !cx.allows(addr) {
                 result = Some(ContactResult::NotAllowed);
-            } else if !has_room || index >= MAX_CONTACTS || !is_usable(addr) {
+            } else if !has_room || index >= MAX_CONTACTS {
+                result = Some(ContactResult::TooManyDials);
+            } else if !is_usable(addr) {
                 result = Some(ContactResult::NoAnswer);
             } else {
                 let nonce = self.dial(addr, contact.wanted_name, DialReason::Connect(id), cx);
@@ -142,7 +178,9 @@ impl Join {
                 report.push(ContactReport { addr, result });
             }
         }
-        cx.output(Output::Connected { request: id, report });
+        for id in [id].into_iter().chain(request.sharers) {
+            cx.output(Output::Connected { request: id, report: report.clone() });
+        }
     }
 
     /// Measures the round-trip time to a member and reports it as [`Output::Ponged`].

@@ -314,9 +314,10 @@ impl Readiness {
                 // Without a peer, the finding is outdated, and the seed will be dialled again.
                 ContactResult::Joined(_) | ContactResult::AlreadyKnown(_) => facts.has_peer(),
                 // An unusable address, such as 0.0.0.0, is never dialled.
-                ContactResult::Pending | ContactResult::NoAnswer | ContactResult::NotAllowed => {
-                    facts.has_peer() && !is_usable(addr)
-                }
+                ContactResult::Pending
+                | ContactResult::NoAnswer
+                | ContactResult::NotAllowed
+                | ContactResult::TooManyDials => facts.has_peer() && !is_usable(addr),
             };
             if !is_settled {
                 obstacle = obstacle.or(Some(NotReady::SeedsSilent));

@@ -233,6 +233,8 @@ impl Cluster {
     /// host, the sibling is dialled next, with the same timeouts. If no address leads to a member,
     /// the seed is resolved once more, and any new addresses are dialled.
     ///
+    /// Calls for the same addresses that begin at about the same time share one attempt.
+    ///
     /// The call then waits up to three seconds until the node is ready and lists the joined
     /// members, with their tags and services.
     ///
