@@ -398,10 +398,10 @@ impl Builder {
     /// Sets whether the node acts as frozen while the tokio runtime that calls
     /// [`start`](Self::start) is stalled, for example by a deadlock. Default true.
     ///
-    /// A runtime is stalled once a task has waited for it for over a second. Callers then drop the
-    /// node's services within a few seconds, and peers report the node down after
-    /// [`max_freeze`](Self::max_freeze). It returns when the runtime resumes. A runtime that has
-    /// shut down is not stalled.
+    /// A runtime is stalled once it has had work for over a second without making progress. Callers
+    /// then drop the node's services within a few seconds, and peers report the node down after
+    /// [`max_freeze`](Self::max_freeze). It returns when the runtime resumes. A runtime that works
+    /// through a long queue of tasks is not stalled, and neither is one that has shut down.
     ///
     /// A frozen node neither votes nor updates its view, so streams and waits see no updates from
     /// peers. Other threads can still change its tags and services, and leave. Calls that need a

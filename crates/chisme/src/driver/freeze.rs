@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use chisme_proto::{Instant, PublishError, Warning};
 
-use super::runtime_watch::{Pong, RuntimeWatch};
+use super::runtime_watch::RuntimeWatch;
 use super::{Driver, Request, Step};
 use crate::error::Error;
 use crate::view::latest;
@@ -29,7 +29,8 @@ const MAX_DEFERRAL: Duration = Duration::from_secs(5);
 /// The maximum number of deferred requests. Further ones are answered at once.
 const MAX_DEFERRED: usize = 256;
 
-/// How often a frozen node looks for calls that have waited too long.
+/// How often a frozen node looks for progress of the runtime, and for calls that have waited too
+/// long.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -55,6 +56,16 @@ impl Freeze {
         self.deferred.drain(..).map(|(_, request)| request).collect()
     }
 
+    fn is_runtime_stalled(&mut self, now: std::time::Instant) -> bool {
+        self.runtime_watch.as_mut().is_some_and(|watch| watch.is_stalled(now))
+    }
+
+    async fn runtime_has_answered(&mut self) {
+        if let Some(watch) = &mut self.runtime_watch {
+            watch.answered().await;
+        }
+    }
+
     fn pop_overdue(&mut self, now: Instant) -> Option<Request> {
         let (deadline, _) = self.deferred.front()?;
         if now < *deadline {
@@ -72,16 +83,14 @@ impl Driver {
         woken_by: Option<Step>,
         stop: &latest::Receiver<()>,
     ) -> Option<Step> {
-        if self.is_leaving {
+        if self.is_leaving || !self.freeze.is_runtime_stalled(self.platform.now()) {
             return woken_by;
         }
-        let Some(watch) = &mut self.freeze.runtime_watch else { return woken_by };
-        let Some(pong) = watch.check(self.platform.now()) else { return woken_by };
 
         self.freeze.core_time = Some(self.clock.now());
         // A joining node would take a greeting that is followed by silence for a rejection.
         self.lifelines.withhold_greeting();
-        let next = self.stay_frozen(woken_by, pong, stop).await;
+        let next = self.stay_frozen(woken_by, stop).await;
         self.freeze.core_time = None;
         self.lifelines.set_greeting(self.node.greeting());
 
@@ -94,11 +103,10 @@ impl Driver {
         next
     }
 
-    /// Serves local calls until the runtime answers, or the node has to leave or stop.
+    /// Serves local calls until the runtime resumes, or the node has to leave or stop.
     async fn stay_frozen(
         &mut self,
         mut woken_by: Option<Step>,
-        mut pong: Pong,
         stop: &latest::Receiver<()>,
     ) -> Option<Step> {
         let since = self.clock.now();
@@ -112,11 +120,14 @@ impl Driver {
                 Some(step) => postponed = Some(step),
                 None => {}
             }
+            if !self.freeze.is_runtime_stalled(self.platform.now()) {
+                return postponed;
+            }
             let due = self.check_deadlines(since).await;
             woken_by = tokio::select! {
                 biased;
                 _ = stop.changed() => Some(Step::Stop),
-                _ = &mut pong => return postponed,
+                () = self.freeze.runtime_has_answered() => return postponed,
                 Some(release) = self.inbox.releases.recv() => Some(Step::Release(release)),
                 Some(request) = self.inbox.requests.recv() => Some(Step::Request(request)),
                 () = self.timer.wait(Some(self.clock.to_tokio(due))) => None,

@@ -3,6 +3,7 @@
 pub(crate) mod alarm;
 pub(crate) mod executor;
 pub(crate) mod os;
+pub(crate) mod runtime_probe;
 pub(crate) mod thread;
 pub(crate) mod watchdog;
 
