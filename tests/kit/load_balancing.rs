@@ -103,6 +103,30 @@ async fn caller_that_is_cut_off_keeps_all_instances_and_gets_them_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn keys_leave_a_suspected_instance_with_its_requests_and_return() {
+    let network = Network::new(1);
+    let (nodes, _registrations) = start_all(&network).await;
+    let keys_on_e = |cluster: &Cluster| {
+        let running = cluster.running_instances("web");
+        let owners = (0..100).filter_map(|key| select::owner(&running, [key]));
+        owners.filter(|owner| owner.member.name.host() == "e").count()
+    };
+    let before = keys_on_e(&nodes[0]);
+    assert!(before > 0);
+
+    network.partition(&["e"], &HOSTS[..4]);
+    while nodes[..4].iter().any(|cluster| hosts(cluster).contains('e')) {
+        sleep(millis(10)).await;
+    }
+    for cluster in &nodes[..4] {
+        assert_eq!((cluster.members().len(), keys_on_e(cluster)), (5, 0));
+    }
+    network.heal();
+    sleep(secs(3)).await;
+    assert!(nodes.iter().all(|cluster| keys_on_e(cluster) == before));
+}
+
+#[tokio::test(start_paused = true)]
 async fn unreachable_instance_gets_no_requests_and_keeps_its_keys() {
     let network = Network::new(1);
     let (nodes, registrations) = start_all(&network).await;

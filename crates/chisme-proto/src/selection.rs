@@ -55,8 +55,7 @@ pub fn best<'a, C>(
         last_view.retain(|one| Some(distance(one)) == nearest);
         return last_view;
     }
-    // If most are in doubt, the fault is more likely the caller's (Envoy's panic threshold).
-    if in_doubt > 0 && in_doubt * 2 <= group.len() {
+    if may_skip(in_doubt, group.len()) {
         group.retain(|one| !offer(one).is_in_doubt());
     }
     let trusted = group.iter().filter(|one| !offer(one).is_in_doubt());
@@ -64,6 +63,12 @@ pub fn best<'a, C>(
         group.retain(|one| distance(one) <= nearest);
     }
     group
+}
+
+/// Returns whether a caller should skip `doubted` of `total` targets. If it doubts most of them,
+/// the fault is more likely its own (Envoy's panic threshold).
+pub const fn may_skip(doubted: usize, total: usize) -> bool {
+    doubted > 0 && doubted * 2 <= total
 }
 
 impl Offer<'_> {

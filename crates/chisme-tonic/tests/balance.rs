@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use chisme::internal::{BuilderExt, ClusterExt};
-use chisme::{Cluster, Cookie, Registration, Service, ServiceStatus};
+use chisme::{Cluster, Cookie, Event, Registration, Service, ServiceStatus};
 use chisme_tonic::{Route, ServiceChannel};
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
@@ -184,6 +184,29 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
     client.wait_for_members(2, TIMEOUT).await.expect("the peer comes back");
     client.wait_for_services(&["health"], TIMEOUT).await.expect("the service comes back");
     call(&mut health).await.expect("the connection is new");
+}
+
+#[tokio::test]
+async fn keys_are_routed_around_a_suspected_instance() {
+    let cookie = Cookie::random();
+    let client = node("client@h", &cookie).await;
+    let seed = client.local_addrs()[0];
+    let builder = Cluster::builder("hung@h").cookie(cookie).bind(([127, 0, 0, 1], 0).into());
+    let builder = builder.max_freeze(TIMEOUT).service(Service::new("health", 1));
+    let hung = builder.start().await.expect("start the node");
+    let _running = serve(&client, Server::builder()).await;
+    client.connect(&hung.local_addrs()[0].to_string()).await.expect("connect");
+    let channel = chisme_tonic::channel(&client, "health");
+    assert_eq!(channel.all().await.expect("the node is ready").len(), 2);
+
+    let mut events = client.events();
+    hung.block(vec![seed]).await.expect("block the peer");
+    let suspected = async { while !matches!(events.next().await, Some(Event::Suspect(_))) {} };
+    tokio::time::timeout(TIMEOUT, suspected).await.expect("the peer is suspected");
+    for key in 0..20 {
+        let mut health = HealthClient::new(channel.route(Route::key([key])));
+        call(&mut health).await.expect("the working instance answers");
+    }
 }
 
 #[tokio::test]

@@ -27,7 +27,7 @@ PARALLEL_RUNS = 5
 
 # During these changes, no request without a key may fail.
 DEPLOYMENTS = ["rolling restart", "instance added"]
-# Maps each fault to its target: the median time of the last failed request without a key.
+# Maps each fault to its target: the median time of the last failed request that needs no lease.
 FAULTS = {"crash": 0.1, "dead host": 3.5, "partition": 3.5, "SIGSTOP": 3.5, "deadlock": 4.5}
 # The longest time without an owner for a key, in a deployment of five instances.
 MAX_KEY_GAP = 0.2
@@ -56,6 +56,8 @@ class Cost:
     last_failure: float
     failed_keyed: int
     last_keyed_failure: float
+    failed_cached: int
+    last_cached_failure: float
     key_gap: float
     leader_gap: float
 
@@ -76,9 +78,10 @@ def callers(rounds):
 
 
 def summarize(results, name, costs):
-    for figure in ["failed", "failed_keyed"]:
+    for figure in ["failed", "failed_keyed", "failed_cached"]:
         results.figures[f"{name} {figure}"] = percentile([vars(one)[figure] for one in costs], 50)
-    for figure in ["last_failure", "last_keyed_failure", "key_gap", "leader_gap"]:
+    last_failures = ["last_failure", "last_keyed_failure", "last_cached_failure"]
+    for figure in [*last_failures, "key_gap", "leader_gap"]:
         times = [vars(one)[figure] for one in costs]
         results.figures[f"{name} {figure}"] = show(percentile(times, 50))
         results.figures[f"{name} {figure}.max"] = show(max(times))
@@ -94,6 +97,8 @@ def missed_targets(event, size, costs):
     if event in FAULTS:
         if percentile([cost.last_failure for cost in costs], 50) > FAULTS[event]:
             yield f"requests fail for over {FAULTS[event]} s"
+        if percentile([cost.last_cached_failure for cost in costs], 50) > FAULTS[event]:
+            yield f"requests to a cache fail for over {FAULTS[event]} s"
         return
     if any(cost.failed for cost in costs):
         yield "a request has failed"
@@ -161,6 +166,7 @@ def measure(event, size):
     return Cost(
         *failures(caller, "LIMIT", start, end),
         *failures(caller, "INC", start, end),
+        *failures(caller, "CACHE", start, end),
         key_gap=max(longest_gap(times, start, end) for times in owned),
         leader_gap=longest_gap([one.time for one in reports if one.has_billed], start, end),
     )

@@ -87,11 +87,12 @@ fn deadlock_on_request(runtime: &Handle, database: &Arc<Mutex<Database>>) {
 }
 
 /// Sends requests without retries. Any instance answers `LIMIT`, and only a key's owner `INC`.
+/// `CACHE` goes straight to the instance that `select::owner` chooses, as in a cache.
 async fn run_caller(cluster: Cluster) -> anyhow::Result<()> {
     let mut ticks = interval(INTERVAL);
     for key in (0..KEYS).cycle() {
         ticks.tick().await;
-        for verb in ["LIMIT", "INC"] {
+        for verb in ["LIMIT", "INC", "CACHE"] {
             tokio::spawn(send(cluster.clone(), verb, key));
         }
     }
@@ -100,9 +101,16 @@ async fn run_caller(cluster: Cluster) -> anyhow::Result<()> {
 
 async fn send(cluster: Cluster, verb: &str, key: u32) {
     let sent = now();
-    let addr = select::weighted(&cluster.instances(SERVICE)).and_then(Instance::addr);
+    let key = format!("k{key}");
+    let (addr, request) = if verb == "CACHE" {
+        let instances = cluster.running_instances(SERVICE);
+        (select::owner(&instances, &key).and_then(Instance::addr), format!("LIMIT {key}"))
+    } else {
+        let instances = cluster.instances(SERVICE);
+        (select::weighted(&instances).and_then(Instance::addr), format!("{verb} {key}"))
+    };
     let has_succeeded = match addr {
-        Some(addr) => call(addr, &format!("{verb} k{key}")).await.is_ok(),
+        Some(addr) => call(addr, &request).await.is_ok(),
         None => false,
     };
     println!("{sent:.4} {verb} {has_succeeded}");

@@ -82,6 +82,11 @@ TABLES = {
         "|---|--:|--:|--:|",
         *callers("{last_failure} | {last_failure.max} | {failed}"),
     ],
+    "callers-cache": [
+        "| Event | Last failed request | In the worst run | Failed requests |",
+        "|---|--:|--:|--:|",
+        *callers("{last_cached_failure} | {last_cached_failure.max} | {failed_cached}"),
+    ],
     "callers-keys": [
         "| Event | Failed requests with a key | Last failed request"
         " | Key without an owner: median, worst | Job without a leader |",

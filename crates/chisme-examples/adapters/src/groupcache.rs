@@ -10,12 +10,13 @@
 
 use std::collections::HashSet;
 use std::error::Error;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use chisme::Cluster;
+use chisme::{Cluster, select};
 use groupcache::{GroupcachePeer, ServiceDiscovery};
 
-/// The running instances of a service on other nodes.
+/// The running instances of a service on other nodes, except those that are suspected to hang.
 pub struct Peers {
     pub cluster: Cluster,
     pub service: String,
@@ -27,13 +28,19 @@ impl ServiceDiscovery for Peers {
         &self,
     ) -> Result<HashSet<GroupcachePeer>, Box<dyn Error + Send + Sync>> {
         let mut peers = HashSet::new();
-        for instance in self.cluster.running_instances(&self.service) {
+        let running = self.cluster.running_instances(&self.service);
+        for instance in select::eligible(&running) {
             // Skip the local instance, which groupcache already knows.
             if !instance.member.is_local {
                 peers.extend(instance.addr().map(GroupcachePeer::from));
             }
         }
         Ok(peers)
+    }
+
+    /// The list is in memory, so polling is cheap. The default of 10 s would keep a hung peer.
+    fn interval(&self) -> Duration {
+        Duration::from_millis(500)
     }
 }
 

@@ -5,7 +5,8 @@
 //! [`Cluster::instances`](crate::Cluster::instances) all use it.
 //!
 //! Pass [`Cluster::running_instances`](crate::Cluster::running_instances) to the functions that
-//! assign keys. Otherwise keys would move with each suspicion, and differ between zones.
+//! assign keys. Otherwise callers in different zones, or with different network problems, would
+//! disagree about the owners.
 //!
 //! [`owner`] and [`ranked`] assign keys by rendezvous hashing (Thaler and Ravishankar, *Using
 //! name-based mappings to increase hit rates*, 1998). All nodes that see the same targets choose
@@ -20,7 +21,7 @@
 use std::cmp::Reverse;
 
 use chisme_proto::selection::{self, Offer};
-use chisme_proto::{NameHash, NodeName, Service};
+use chisme_proto::{MemberState, NameHash, NodeName, Service};
 use rand::RngExt;
 
 use self::private::Sealed;
@@ -146,17 +147,62 @@ fn at_weight<T: Target>(targets: &[T], at: u64) -> Option<&T> {
     None
 }
 
+/// Returns the targets among which [`owner`] chooses, preserving their order. Use this to feed a
+/// library that does its own hashing.
+///
+/// Targets with weight 0 are excluded. So are targets on suspected members, which may hang, unless
+/// they are the majority: the fault is then more likely this node's.
+///
+/// Unlike [`best`], this keeps a target that only this node cannot reach, and ignores zones. All
+/// callers learn of a suspicion within moments, so they still agree about the owners.
+pub fn eligible<T: Target>(targets: &[T]) -> Vec<&T> {
+    let suspects = Suspects::among(targets);
+    targets.iter().filter(|one| weight(one) > 0 && suspects.allow(one)).collect()
+}
+
+/// Whether targets on suspected members get keys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Suspects {
+    Skipped,
+    Kept,
+}
+
+impl Suspects {
+    fn among<T: Target>(targets: &[T]) -> Self {
+        let mut total = 0;
+        let mut suspected = 0;
+        for one in targets.iter().filter(|one| weight(one) > 0) {
+            total += 1;
+            suspected += usize::from(is_suspected(one));
+        }
+        if selection::may_skip(suspected, total) { Self::Skipped } else { Self::Kept }
+    }
+
+    fn allow(self, target: &impl Target) -> bool {
+        self == Self::Kept || !is_suspected(target)
+    }
+}
+
+/// Also true for a member that is down, in case the caller passes one.
+fn is_suspected(target: &impl Target) -> bool {
+    target.member().state != MemberState::Alive
+}
+
 /// Returns the target that owns `key`: the first of [`ranked`].
+///
+/// The keys of a suspected target move to the others, and return when it has refuted the suspicion.
+/// See [`eligible`].
 pub fn owner<T: Target>(targets: &[T], key: impl AsRef<[u8]>) -> Option<&T> {
     let key = KeyHash::of(key.as_ref());
-    let able = targets.iter().filter(|one| weight(one) > 0);
+    let suspects = Suspects::among(targets);
+    let able = targets.iter().filter(|one| weight(one) > 0 && suspects.allow(one));
     able.max_by_key(|one| rank(*one, key))
 }
 
 /// Ranks the targets for `key`: the owner first, then the replicas in order.
 ///
 /// If the owner fails, the next target owns the key. Targets with weight 0 are omitted; other
-/// weights have no effect.
+/// weights have no effect. Suspected targets that are not [`eligible`] come last.
 ///
 /// ```no_run
 /// # fn run(cluster: chisme::Cluster) {
@@ -169,7 +215,8 @@ pub fn owner<T: Target>(targets: &[T], key: impl AsRef<[u8]>) -> Option<&T> {
 pub fn ranked<T: Target>(targets: &[T], key: impl AsRef<[u8]>) -> Vec<&T> {
     let key = KeyHash::of(key.as_ref());
     let mut able: Vec<&T> = targets.iter().filter(|one| weight(one) > 0).collect();
-    able.sort_by_cached_key(|one| Reverse(rank(*one, key)));
+    let suspects = Suspects::among(targets);
+    able.sort_by_cached_key(|one| Reverse((suspects.allow(one), rank(*one, key))));
     able
 }
 
@@ -182,13 +229,14 @@ pub fn ranked_by_weight<T: Target>(targets: &[T], key: impl AsRef<[u8]>) -> Vec<
     const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
     let key = KeyHash::of(key.as_ref());
     let mut able: Vec<&T> = targets.iter().filter(|one| weight(one) > 0).collect();
+    let suspects = Suspects::among(targets);
     able.sort_by_cached_key(|one| {
         let (score, name) = rank(*one, key);
         let mut highest = 0;
         for n in 0..u64::from(weight(one)) {
             highest = highest.max(mix(score.wrapping_add(n.wrapping_mul(STEP))));
         }
-        Reverse((highest, name))
+        Reverse((suspects.allow(one), highest, name))
     });
     able
 }
@@ -217,7 +265,7 @@ fn hash_seed(member: &NodeName, id: &str) -> u64 {
 }
 
 /// The part of a key's scores that does not depend on the target.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct KeyHash(u64);
 
 impl KeyHash {
@@ -256,7 +304,7 @@ const fn mix(hash: u64) -> u64 {
 mod tests {
     use std::sync::Arc;
 
-    use chisme_proto::{MemberState, Reachability, Record, Service};
+    use chisme_proto::{Reachability, Record};
 
     use super::*;
 
@@ -309,6 +357,29 @@ mod tests {
             owned[all.iter().position(|one| one == before[0]).expect("one of them")] += 1;
         }
         assert!(owned.iter().all(|&keys| (850..1_150).contains(&keys)), "{owned:?}");
+    }
+
+    #[test]
+    fn keys_leave_suspected_instances_unless_they_are_the_majority() {
+        let healthy: Vec<Instance> = (0..4).map(|n| instance(n, 1)).collect();
+        for suspected in 1..=4 {
+            let mut all = healthy.clone();
+            for one in &mut all[..suspected] {
+                Arc::make_mut(&mut one.member).state = MemberState::Suspect;
+            }
+            let skipped = if suspected <= 2 { suspected } else { 0 };
+            assert_eq!(eligible(&all), Vec::from_iter(&all[skipped..]));
+            for key in 0..100 {
+                let mut expected = ranked(&healthy[skipped..], [key]);
+                expected.extend(ranked(&healthy[..skipped], [key]));
+                let expected: Vec<&str> = expected.into_iter().map(name).collect();
+                let found: Vec<&str> = ranked(&all, [key]).into_iter().map(name).collect();
+                assert_eq!(found, expected);
+                assert_eq!(owner(&all, [key]).map(name), Some(expected[0]));
+                let by_weight = ranked_by_weight(&healthy[skipped..], [key]);
+                assert_eq!(name(ranked_by_weight(&all, [key])[0]), name(by_weight[0]));
+            }
+        }
     }
 
     /// Names, ids and keys that differ in one character are the hardest input for a weak hash.
