@@ -139,6 +139,7 @@ pub use cluster::services::ServiceWatch;
 pub use cluster::shutdown::shutdown_signal;
 #[cfg(feature = "tower")]
 pub use cluster::tower_discover::Discovery;
+pub use coordination::key_guard::KeyGuard;
 pub use coordination::leader::{Candidacy, Leader};
 pub use coordination::owners::Owners;
 pub use coordination::quorum::Quorum;

@@ -12,7 +12,7 @@ use crate::harness::cli::{self, chisme_json};
 use crate::harness::http::{Api, agent};
 use crate::harness::system::find_program;
 use crate::harness::wait::until_some;
-use crate::harness::{Agent, Loopback, Program, temp_dir, until};
+use crate::harness::{Agent, Loopback, Program, Spec, temp_dir, until};
 
 /// The program that the leader runs. Its arguments are a directory, the node's index, and a Python
 /// statement for its forked child to execute.
@@ -159,10 +159,15 @@ fn command_propagates_the_program_exit_status() {
     let loopback = Loopback::new();
     let (agent, _) = agent(&loopback, 1, &[]);
     let run =
-        agent.run(&["run", "--leader", "job", "--max-candidates", "1", "--", "sh", "-c", "exit 7"]);
+        agent.run(&["run", "--leader", "job", "--allow-split-brain", "--", "sh", "-c", "exit 7"]);
     assert_eq!(run.status, Some(7), "{run}");
     until("the leader has resigned", || agent.run(&["leaders", "--json"]).stdout.trim() == "[]");
-    agent.run(&["run", "--leader", "job", "--", "true"]).expect_refused(&["--max-candidates"]);
+    agent
+        .run(&["run", "--leader", "job", "--", "true"])
+        .expect_refused(&["--max-candidates", "--allow-split-brain"]);
+    agent
+        .run(&["run", "--leader", "job", "--max-candidates=3", "--allow-split-brain", "--", "true"])
+        .expect_refused(&["cannot be used with"]);
     agent
         .run(&["run", "--leader", "job", "--max-candidates", "1", "--lease", "61s", "--", "true"])
         .expect_refused(&["1s to 60s"]);
@@ -175,8 +180,17 @@ fn command_propagates_the_program_exit_status() {
 /// number to `dir/terms` and runs `script` in `dir`.
 fn single_candidate(agent: &Agent, dir: &TempDir, flags: &[&str], script: &str) -> Program {
     let script = format!("cd {}; echo $CHISME_LEADER_TERM >>terms; {script}", dir.path().display());
-    let run = ["run", "--leader", "job", "--max-candidates", "1", "--lease", "3s"];
+    let run = ["run", "--leader", "job", "--allow-split-brain", "--lease", "3s"];
     cli::start(agent.dir(), &[&run, flags, &["--", "sh", "-c", &script]].concat())
+}
+
+#[test]
+fn single_candidate_says_that_its_agent_is_not_ready() {
+    let loopback = Loopback::new();
+    let _seed = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
+    let spec = Spec::named("n2").cookie("another cookie").seeds(&[&loopback.at(1)]);
+    let stranger = spec.bind(&loopback.at(2)).start_ready();
+    single_candidate(&stranger, &temp_dir(), &[], "true").expect("the agent is not ready");
 }
 
 /// Waits until [`single_candidate`] has logged more than `seen` terms, and returns all logged term

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use arbitrary::Arbitrary;
 use chisme_proto::{
-    CandidacyCommand, CandidacyId, ClusterName, Command, Encryption, Endpoints, Goal, KeyChange,
-    KeyRing, LeaseTime, RecordEdit, RequestId, Service, ServiceStatus, Sibling, StretchedCookie,
+    CandidacyCommand, CandidacyId, ClusterName, Command, Encryption, Endpoints, Goal, Handover,
+    KeyChange, KeyRing, LeaseTime, RecordEdit, RequestId, Service, ServiceStatus, Sibling,
+    StretchedCookie,
 };
 
 use crate::{NAMES, addr, contact, identity, name, numbered_cookie, pick};
@@ -129,6 +130,7 @@ fn candidacy_command(is_job: bool, how: u8) -> CandidacyCommand {
         bound @ 1..=3 => {
             CandidacyCommand::Begin { goal, bound: bound.into(), lease: LeaseTime::MIN }
         }
+        4 => CandidacyCommand::Yielded(Handover::All),
         _ => CandidacyCommand::Campaign,
     }
 }

@@ -16,7 +16,9 @@ use crate::node;
 async fn single_node() -> Cluster {
     let network = Network::new(1);
     network.host("b");
-    node("a", network.host("a")).start().await.expect("start the node")
+    let cluster = node("a", network.host("a")).start().await.expect("start the node");
+    cluster.ready().await.expect("the node runs");
+    cluster
 }
 
 /// Sets up a leader on `a`, a vote-only witness on `b` and a waiting successor on `c`. The leader
@@ -134,7 +136,7 @@ async fn each_clone_of_owners_sees_a_change() {
     let owners =
         Arc::new(cluster.own_keys(Service::new("carts", 1), 1).await.expect("valid arguments"));
     let clone = (*owners).clone();
-    sleep(secs(5)).await;
+    sleep(secs(6)).await;
     assert!(owners.owns("ada"));
     for one in [&*owners, &clone] {
         one.changed().await.expect("the first call returns at once");

@@ -15,15 +15,10 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use super::requests::{KEYS, Load, RequestTime, Requests, TIMER_SLACK};
 use crate::HOSTS;
 
 const STEP: Duration = millis(10);
-
-/// How long before its deadline a worker stops. The margin is needed because timers round up to
-/// whole milliseconds.
-const TIMER_SLACK: Duration = millis(2);
-
-pub(super) const KEYS: u8 = 16;
 
 pub(super) struct Lab {
     pub(super) network: Network,
@@ -31,12 +26,14 @@ pub(super) struct Lab {
     /// Job tasks that may still be winding down after their node has left.
     stopping: Vec<JoinSet<()>>,
     checker: Checker,
+    pub(super) requests: Requests,
 }
 
 pub(super) struct Process {
     pub(super) cluster: Cluster,
     job: JoinSet<()>,
-    key_watcher: JoinSet<()>,
+    /// The tasks that keep a clone of `Owners`.
+    key_tasks: JoinSet<()>,
     resign: Arc<Notify>,
 }
 
@@ -49,6 +46,8 @@ pub(super) struct Spec {
     pub(super) clock_rate: f64,
     pub(super) job: Option<JobApi>,
     pub(super) service: Option<Service>,
+    /// The requests that the service gets for its keys.
+    pub(super) requests: Option<RequestTime>,
 }
 
 #[derive(Clone, Copy)]
@@ -66,6 +65,7 @@ impl Spec {
             clock_rate: 1.0,
             job: Some(JobApi::Lead),
             service: None,
+            requests: None,
         }
     }
 
@@ -92,7 +92,7 @@ struct Checker(Arc<Mutex<Observed>>);
 #[derive(Default)]
 pub(super) struct Observed {
     /// The hosts currently running the job, by term.
-    working: BTreeMap<Term, &'static str>,
+    pub(super) working: BTreeMap<Term, &'static str>,
     owners: BTreeMap<&'static str, Owners>,
     pub(super) terms: Vec<Term>,
     pub(super) violations: Vec<String>,
@@ -148,8 +148,8 @@ impl Lab {
     pub(super) fn new(seed: u64) -> Self {
         let network = Network::new(seed);
         HOSTS.iter().for_each(|host| drop(network.host(host)));
-        let (processes, stopping, checker) = Default::default();
-        Self { network, processes, stopping, checker }
+        let (processes, stopping, checker, requests) = Default::default();
+        Self { network, processes, stopping, checker, requests }
     }
 
     /// Starts a process on each of the first `count` hosts.
@@ -175,13 +175,17 @@ impl Lab {
         let builder = builder.run_on(self.network.host_with_clock_rate(host, spec.clock_rate));
         let cluster = builder.cookie(chisme_test::cookie()).start().await.expect("start the node");
 
-        let (job, key_watcher, resign) = Default::default();
-        let mut process = Process { cluster: cluster.clone(), job, key_watcher, resign };
+        let (job, key_tasks, resign) = Default::default();
+        let mut process = Process { cluster: cluster.clone(), job, key_tasks, resign };
         if let Some(service) = spec.service.clone() {
             let owners = cluster.own_keys(service, spec.quorum).await.expect("valid arguments");
             self.observed().owners.insert(host, owners.clone());
+            if let Some(time) = spec.requests {
+                let load = Load { host, time, clock_rate: spec.clock_rate };
+                process.key_tasks.spawn(self.requests.clone().accept(owners.clone(), load));
+            }
             let checker = self.checker.clone();
-            process.key_watcher.spawn(async move {
+            process.key_tasks.spawn(async move {
                 while owners.changed().await.is_ok() {
                     checker.check_owners();
                 }
@@ -208,11 +212,19 @@ impl Lab {
         }
         self.observed().owners.remove(host);
         process.job.shutdown().await;
-        process.key_watcher.shutdown().await;
-        if how == End::Graceful {
-            process.cluster.leave().await;
+        process.key_tasks.shutdown().await;
+        match how {
+            End::Graceful => process.cluster.leave().await,
+            End::Kill | End::PowerOff => self.requests.abort(host).await,
+            End::Leave => {}
         }
         process.cluster.stop().await;
+    }
+
+    /// Drops all clones of a process's `Owners`. Its node keeps running.
+    pub(super) async fn drop_owners(&mut self, host: &str) {
+        self.observed().owners.remove(host);
+        self.processes.get_mut(host).expect("the process is running").key_tasks.shutdown().await;
     }
 
     /// Makes the process on `host` stop working and drop its leader guard, if it is the leader.
@@ -256,6 +268,19 @@ impl Lab {
         self.wait_until("each key has an owner", is_complete).await
     }
 
+    pub(super) async fn wait_for_majority(&self, host: &str) {
+        self.wait_until("the instance has a majority", || self.owners_on(host).has_majority())
+            .await;
+    }
+
+    /// Starts to measure the longest time for which a key has no owner.
+    pub(super) fn watch_gaps(&self) -> LongestGap {
+        let longest = Arc::<Mutex<Duration>>::default();
+        let mut task = JoinSet::new();
+        task.spawn(measure_gaps(self.checker.clone(), Arc::clone(&longest)));
+        LongestGap { longest, _task: task }
+    }
+
     pub(super) async fn wait_until(&self, what: &str, condition: impl Fn() -> bool) -> Duration {
         let start = Instant::now();
         while !condition() {
@@ -269,8 +294,34 @@ impl Lab {
 impl Drop for Lab {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            let violations = std::mem::take(&mut self.observed().violations);
+            let mut violations = std::mem::take(&mut self.observed().violations);
+            violations.append(&mut self.requests.lock().violations);
             assert!(violations.is_empty(), "{violations:#?}");
+        }
+    }
+}
+
+pub(super) struct LongestGap {
+    longest: Arc<Mutex<Duration>>,
+    _task: JoinSet<()>,
+}
+
+impl LongestGap {
+    pub(super) fn get(&self) -> Duration {
+        *self.longest.lock().expect("no task panics")
+    }
+}
+
+async fn measure_gaps(checker: Checker, longest: Arc<Mutex<Duration>>) {
+    let mut last_owned = [Instant::now(); KEYS as usize];
+    loop {
+        sleep(STEP).await;
+        let mut longest = longest.lock().expect("no task panics");
+        for (key, owned) in (0..KEYS).zip(&mut last_owned) {
+            *longest = owned.elapsed().max(*longest);
+            if !checker.lock().owners_of(key).is_empty() {
+                *owned = Instant::now();
+            }
         }
     }
 }

@@ -7,7 +7,8 @@ use chisme::{JobProblem, Quorum, QuorumConflict};
 use chisme_sim::{millis, secs};
 use tokio::time::{Instant, sleep};
 
-use super::lab::{End, JobApi, KEYS, Lab, Spec};
+use super::lab::{End, JobApi, Lab, Spec};
+use super::requests::KEYS;
 
 const SHORT: Duration = millis(2_500);
 const LONG: Duration = secs(20);

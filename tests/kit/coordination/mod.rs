@@ -3,8 +3,11 @@
 //! `.ci/nightly leaders` runs the randomised tests with 1,000 seeds.
 
 mod api;
+mod key_guards;
 mod lab;
 mod leaders;
 mod lease_changes;
 mod owners;
 mod random_faults;
+mod requests;
+mod split_brain;

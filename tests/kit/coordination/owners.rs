@@ -1,14 +1,13 @@
 //! Tests how keys are assigned to instances and handed over.
 
-use std::time::Duration;
-
 use chisme::internal::ClusterExt;
 use chisme::{MAX_OWNERS, Owners, Quorum, Service, ServiceStatus, select};
 use chisme_sim::{millis, secs};
 use chisme_test::Network;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::lab::{End, KEYS, Lab, Spec, expect_at_most, for_seeds, renewal_phase};
+use super::lab::{End, Lab, Spec, expect_at_most, for_seeds, renewal_phase};
+use super::requests::KEYS;
 use crate::{HOSTS, node};
 
 async fn settled(seed: u64, count: usize, quorum: impl Into<Quorum>) -> Lab {
@@ -59,26 +58,17 @@ fn keys_move_in_time() {
 fn rollout_leaves_no_key_without_an_owner_for_over_200_ms() {
     let gaps = for_seeds(1, async |seed| {
         let mut lab = settled(seed, 5, 5).await;
-        let mut last_owned = [Instant::now(); KEYS as usize];
-        let mut longest_gap = Duration::ZERO;
+        let longest_gap = lab.watch_gaps();
         for host in HOSTS {
             lab.end(host, End::Graceful).await;
             // Every other rollout gives the new processes new names.
             let name = if seed.is_multiple_of(2) { "new" } else { "web" };
             lab.start(host, &Spec { name: name.to_owned(), ..Spec::instance(5) }).await;
             let started = Instant::now();
-            while !lab.owners_on(host).has_majority() {
-                assert!(started.elapsed() < secs(4), "the rollout is stuck");
-                sleep(millis(10)).await;
-                for (key, owned) in (0..KEYS).zip(&mut last_owned) {
-                    longest_gap = longest_gap.max(owned.elapsed());
-                    if !lab.owners_of(key).is_empty() {
-                        *owned = Instant::now();
-                    }
-                }
-            }
+            lab.wait_for_majority(host).await;
+            assert!(started.elapsed() < secs(4), "the rollout is slow");
         }
-        longest_gap
+        longest_gap.get()
     });
     expect_at_most("a key without an owner during a rollout", &gaps, millis(200));
 }

@@ -1,5 +1,5 @@
 //! Checks the documented guarantees under random, overlapping faults: at most one leader, at most
-//! one owner per key, and increasing terms.
+//! one instance that owns or holds a key, and increasing terms.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep};
 
 use super::lab::{End, JobApi, Lab, Spec, for_seeds};
+use super::requests::RequestTime;
 use crate::HOSTS;
 
 const FAULTS_PER_RUN: usize = 60;
@@ -73,6 +74,11 @@ impl Run {
                 name: format!("web{}", self.names),
                 clock_rate: self.pick(&[0.99, 1.01]),
                 job: Some(self.pick(&[JobApi::Lead, JobApi::Candidacy])),
+                requests: self.pick(&[
+                    None,
+                    Some(RequestTime::Longest),
+                    Some(RequestTime::Longest),
+                ]),
                 ..Spec::instance(Quorum::new(self.hosts.len()).lease(self.next_lease(host)))
             };
             self.lab.start(host, &spec).await;

@@ -133,10 +133,10 @@ impl Wallet {
     async fn answer(self: Arc<Self>, request: String) -> Result<u64> {
         let query = request.trim_start_matches("HERE ");
         let account = query.split(' ').nth(1).context("bad request")?;
-        if !self.owners.owns(account) {
+        let Some(guard) = self.owners.hold(account) else {
             ensure!(query == request, "not the owner");
             return self.forward(account, &format!("HERE {query}")).await;
-        }
+        };
         if query.starts_with("GET")
             && let Some(balance) = self.cache().balances.get(account)
         {
@@ -145,7 +145,7 @@ impl Wallet {
         let epoch = self.cache().epoch;
         let balance = call("db:80", query, DATABASE_TIMEOUT).await?;
         let mut cache = self.cache();
-        ensure!(cache.epoch == epoch && self.owners.owns(account), "the account has moved");
+        ensure!(cache.epoch == epoch && guard.is_held(), "the account has moved");
         let cached = cache.balances.entry(account.to_owned()).or_default();
         *cached = balance.max(*cached);
         Ok(balance)

@@ -54,7 +54,8 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct CandidacyRequest {
     /// The maximum number of simultaneous candidates, from 1 to 256. A leader needs more than half
-    /// this many votes.
+    /// this many votes. The value 1 allows any number of candidates, and split brain: a leader then
+    /// needs a majority of the candidates that are up.
     pub(crate) max_candidates: usize,
     /// The lease time of the job, from 1s to 60s. Default: 2500ms.
     #[serde(
@@ -103,7 +104,7 @@ pub(crate) enum Action {
 pub(crate) enum Role {
     /// This connection has no term. A term from an earlier connection lasts until its deadline.
     Waiting,
-    /// The host is out of service, so the candidate votes without campaigning.
+    /// The host is out of service or not ready, so the candidate does not campaign.
     Witness { reason: String },
     Leading {
         /// The fencing token.

@@ -80,8 +80,9 @@ impl<'a> Candidacy<'a> {
         let job = self.job;
         let mut printed = String::new();
         loop {
-            let mut status =
-                format!("waiting to lead {job}: `chisme leaders` shows the candidates");
+            let mut status = format!(
+                "waiting to lead {job}: `chisme leaders` shows the candidates and any problem"
+            );
             match self.send(Action::Campaign).await {
                 Ok(Role::Leading { term, time_left_ms, stop_time_ms }) => {
                     let deadline = self.deadline(time_left_ms, stop_time_ms);
@@ -94,7 +95,7 @@ impl<'a> Candidacy<'a> {
                     self.resign(term).await
                 }
                 Ok(Role::Witness { reason }) => {
-                    status = format!("voting for {job} without campaigning: {reason}");
+                    status = format!("waiting to lead {job}, without campaigning: {reason}");
                 }
                 Ok(_) => {}
                 Err(error) => status = format!("cannot become a candidate for {job}: {error:#}"),

@@ -34,7 +34,8 @@ pub enum Command {
     },
     /// Remove a failed member from the cluster. Does nothing unless the member is down.
     Forget(NodeName),
-    /// Leave the cluster and stop. [`Output::Stopped`] follows within a second.
+    /// Leave the cluster and stop. [`Output::Stopped`] follows within a second, but not before
+    /// each [`Output::Yield`] has been answered.
     Leave,
     /// Replace the list of the other nodes on this host, as read from the runtime directory.
     SetSiblings(Vec<Sibling>),

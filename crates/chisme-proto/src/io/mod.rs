@@ -10,7 +10,9 @@ mod reports;
 pub mod variants;
 mod warning;
 
-pub use candidacy::{CandidacyCommand, CandidacyError, CandidacyId, Goal, Grant, OwnClaim, Right};
+pub use candidacy::{
+    CandidacyCommand, CandidacyError, CandidacyId, Goal, Grant, Handover, OwnClaim, Right,
+};
 pub use command::{Command, Contact, KeyChange, MAX_CONTACTS, Sibling};
 pub use event::{Connectivity, Event, MAX_REJECTION_SOURCES, MemberView, NodeStatus, StopReason};
 pub use input::{Input, MAX_DATAGRAM_AGE, MAX_SEEDS};

@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{CandidacyError, CandidacyId, ContactReport, Event, Grant, MemberKeys, StopReason};
+use super::{
+    CandidacyError, CandidacyId, ContactReport, Event, Grant, Handover, MemberKeys, StopReason,
+};
 use crate::types::{Index, ProbeToken};
 use crate::{KeyId, PublishError, Received, RecordError, RequestId, StretchedCookie};
 
@@ -163,6 +165,18 @@ pub enum Output {
         candidacy: CandidacyId,
         /// The new grant, or `None` if the candidacy has no majority.
         grant: Option<Grant>,
+    },
+    /// The latest grant no longer includes these keys. Answer with
+    /// [`CandidacyCommand::Yielded`](crate::CandidacyCommand::Yielded) once the work that began on
+    /// them earlier has stopped, and at the latest after the grant's stop time.
+    ///
+    /// Until then, the node does not tell other instances that they may take the keys, and it does
+    /// not finish a leave.
+    Yield {
+        /// The candidacy that has owned the keys. It may have ended with this handover.
+        candidacy: CandidacyId,
+        /// The keys.
+        handover: Handover,
     },
     /// The node has forgotten a departed member, or has dropped or received its record. There is no
     /// corresponding [`Event`].

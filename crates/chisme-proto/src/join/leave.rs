@@ -19,7 +19,7 @@ use crate::types::{Id, NameHash};
 use crate::wire::{
     Body, ContentId, Item, Leaving, LeavingAck, Origin, Update, pack, write_updates,
 };
-use crate::{Instant, MemberState, StopReason};
+use crate::{Instant, MemberState};
 
 /// The number of ring predecessors that are notified in each round. If too few members answer, the
 /// round adds as many others.
@@ -61,17 +61,22 @@ impl Leave {
         }
     }
 
-    /// Stops the node if the handover is complete, and otherwise notifies the members that have
-    /// become its nearest predecessors. Called after each input.
-    pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
+    /// Passes the earlier leaves to the lifeline holders that have answered since the last call.
+    pub(crate) fn brief_holders(&mut self, cx: &mut Context<'_>) {
         for holder in predecessors(cx).take(LIFELINES_PER_NODE) {
             if self.answer_of(holder).is_some() && self.briefed.insert(holder.origin()) {
                 self.pass_earlier_leaves(holder, cx);
             }
         }
-        if cx.now - self.since >= LEAVE_TIMEOUT || self.is_complete(cx) && !self.is_needed(cx) {
-            return cx.act(Action::Stop(StopReason::Left));
-        }
+    }
+
+    /// Returns whether the handover is complete, or its time is up.
+    pub(crate) fn may_stop(&self, cx: &Context<'_>) -> bool {
+        cx.now - self.since >= LEAVE_TIMEOUT || self.is_complete(cx) && !self.is_needed(cx)
+    }
+
+    /// Notifies the members that have become this node's nearest predecessors.
+    pub(crate) fn notify_predecessors(&mut self, cx: &mut Context<'_>) {
         for member in predecessors(cx).take(FANOUT) {
             if !self.answers.contains_key(&member.origin()) {
                 self.notify(member, None, cx);

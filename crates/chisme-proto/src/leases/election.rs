@@ -196,6 +196,11 @@ impl Election {
         round: &mut Round<'_>,
     ) -> Vote {
         if !round.is_voting {
+            // The vote does not count yet, but the promise does. Otherwise two new candidates could
+            // elect one of themselves next to a leader that has been alone until now.
+            if matches!(request.purpose, Purpose::Renew(term) if term <= round.max_term) {
+                self.voter.answer(request, lease, round.now);
+            }
             return self.voter.refuse(request);
         }
         match (&self.state, request.purpose) {

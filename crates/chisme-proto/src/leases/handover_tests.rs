@@ -230,10 +230,12 @@ impl World {
             max_term: Term::MAX,
             lease: process.lease,
             is_voting: now - process.clock(process.started) >= process.lease.length(),
+            may_claim: true,
             voters: &voters,
             majority: voters.len() / 2 + 1,
             rng: &mut self.rng,
             outbox: VecDeque::new(),
+            handover: None,
         };
         input(&mut process.sharding, &mut round);
         process.sharding.step(&mut round);

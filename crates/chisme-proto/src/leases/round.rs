@@ -6,7 +6,7 @@ use rand::rngs::ChaCha8Rng;
 
 use crate::types::NameHash;
 use crate::wire::LeaseMessage;
-use crate::{Instant, LeaseTime, Term};
+use crate::{Handover, Instant, LeaseTime, Term};
 
 /// The number of times a release is sent, since releases are not acknowledged. If every copy is
 /// lost, the promise simply expires.
@@ -21,11 +21,16 @@ pub(super) struct Round<'a> {
     pub(super) lease: LeaseTime,
     /// Whether this candidacy has waited long enough to vote (rule 2).
     pub(super) is_voting: bool,
+    /// Whether this instance may send its claim. If split brain is allowed, a second instance needs
+    /// its own vote, so the keys that it claimed during its first wait would have no owner.
+    pub(super) may_claim: bool,
     /// The participants to contact, including this node. An inaccurate list cannot affect safety.
     pub(super) voters: &'a [NameHash],
     pub(super) majority: usize,
     pub(super) rng: &'a mut ChaCha8Rng,
     pub(super) outbox: VecDeque<(NameHash, LeaseMessage)>,
+    /// The keys that the application must yield after this step.
+    pub(super) handover: Option<Handover>,
 }
 
 /// A vote or roster that this node has received. Its lease is measured from the request, because

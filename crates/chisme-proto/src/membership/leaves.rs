@@ -9,8 +9,8 @@ use super::{Entry, Members};
 use crate::types::{Id, Index};
 use crate::{Event, Instant, MemberState, MemberView};
 
-/// The longest time that a node keeps running after it has begun to leave. Also the longest delay
-/// of a `Left` event.
+/// The longest time that a leaving node waits for other members. Also the longest delay of a `Left`
+/// event.
 pub(crate) const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Entry {

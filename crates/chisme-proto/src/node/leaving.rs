@@ -2,12 +2,12 @@
 //! for when a leaving node may stop.
 
 use super::{Node, Phase};
-use crate::MemberState;
-use crate::context::{Carrier, Spread, Timer};
+use crate::context::{Action, Carrier, Spread, Timer};
 use crate::membership::readiness::Evidence;
 use crate::membership::{Details, Entry, LEAVE_TIMEOUT, Peer};
 use crate::types::{Id, Status};
 use crate::wire::{Body, LastPublished, Leaving, LeavingAck};
+use crate::{MemberState, StopReason};
 
 impl Node {
     pub(super) fn leave(&mut self) {
@@ -26,6 +26,18 @@ impl Node {
             components.pubsub.stop(cx);
             components.broadcast.forward_items(cx);
             components.leave.start(cx);
+        });
+    }
+
+    /// Stops the node if its leave is complete, and otherwise continues the leave.
+    pub(super) fn advance_leave(&mut self) {
+        self.run(|components, cx| {
+            components.leave.brief_holders(cx);
+            // Without the release of their claim, this node's keys would have no owner for a lease.
+            if components.leave.may_stop(cx) && !components.leases.is_releasing() {
+                return cx.act(Action::Stop(StopReason::Left));
+            }
+            components.leave.notify_predecessors(cx);
         });
     }
 

@@ -10,6 +10,10 @@ pub const MAX_CANDIDATES: usize = 256;
 /// others, so the service's traffic grows with the square of their number.
 pub const MAX_OWNERS: usize = 64;
 
+/// The bound that allows any number of participants. A holder then needs a majority of those that
+/// are up, so each side of a partition has its own.
+pub const ALLOW_SPLIT_BRAIN: usize = 1;
+
 /// The maximum number of jobs and sharded services in which one node takes part.
 pub const MAX_CANDIDACIES: usize = 64;
 
@@ -162,6 +166,10 @@ impl Participant {
             && self.term <= Some(Term::MAX)
     }
 
+    pub(crate) const fn allows_split_brain(&self) -> bool {
+        self.bound as usize == ALLOW_SPLIT_BRAIN
+    }
+
     /// Returns how many votes a holder needs. Participants beyond the largest bound count while
     /// they are up.
     pub fn majority(all: &[Self]) -> usize {
@@ -179,7 +187,7 @@ impl Participant {
         }
         let smallest = all.iter().map(|one| usize::from(one.bound)).min().unwrap_or(0);
         let largest = all.iter().map(|one| usize::from(one.bound)).max().unwrap_or(0);
-        if running > largest {
+        if running > largest && largest != ALLOW_SPLIT_BRAIN {
             conflicts.push(QuorumConflict::Exceeded { running, bound: largest });
         }
         if smallest < largest {
@@ -201,7 +209,8 @@ impl Participant {
 pub enum QuorumConflict {
     /// Too few participants are up to form a majority of the bound.
     #[error(
-        "a majority needs {majority} participants, but this node sees only {running}: start more, restore the network, or lower a bound that is too high"
+        "a majority needs {majority} participants, but this node sees only {running}: start more, restore the network, or lower a bound that is too high{}",
+        hint_if_alone(*.running)
     )]
     #[non_exhaustive]
     TooFew {
@@ -223,7 +232,10 @@ pub enum QuorumConflict {
         bound: usize,
     },
     /// The participants were started with different bounds.
-    #[error("the participants have bounds from {smallest} to {largest}: use the same bound")]
+    #[error(
+        "the participants have bounds from {smallest} to {largest}{}: use the same bound",
+        hint_if_modes_differ(*.smallest)
+    )]
     #[non_exhaustive]
     BoundsDiffer {
         /// The smallest bound.
@@ -242,6 +254,18 @@ pub enum QuorumConflict {
         /// The longest configured lease.
         longest: Duration,
     },
+}
+
+const fn hint_if_alone(running: usize) -> &'static str {
+    if running > 1 {
+        return "";
+    }
+    ". If this service is meant to run with a single replica, and it does no harm that each side \
+     of a network partition does the work, use --allow-split-brain or Quorum::allow_split_brain"
+}
+
+const fn hint_if_modes_differ(smallest: usize) -> &'static str {
+    if smallest == ALLOW_SPLIT_BRAIN { ", where 1 means that split brain is allowed" } else { "" }
 }
 
 /// The claim of a running instance to its share of the keys.

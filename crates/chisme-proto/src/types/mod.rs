@@ -32,8 +32,8 @@ pub use identity::{Identity, Session, VersionRange};
 pub use ids::RequestId;
 pub(crate) use ids::{Id, Index, ProbeToken, ShortId};
 pub use lease::{
-    Claim, ClaimId, LeaseTime, MAX_CANDIDACIES, MAX_CANDIDATES, MAX_OWNERS, Participant,
-    QuorumConflict, Subject, Term,
+    ALLOW_SPLIT_BRAIN, Claim, ClaimId, LeaseTime, MAX_CANDIDACIES, MAX_CANDIDATES, MAX_OWNERS,
+    Participant, QuorumConflict, Subject, Term,
 };
 pub use message::{MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message, PublishError, Received};
 pub use name::{ClusterName, MAX_CLUSTER_NAME_LEN, MAX_NAME_LEN, NameHash, NodeName};

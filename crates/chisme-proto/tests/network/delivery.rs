@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme_proto::{Input, Instant, LifelineId, Output, ProbeId};
+use chisme_proto::{CandidacyCommand, Command, Input, Instant, LifelineId, Output, ProbeId};
 
 use super::{Datagram, Fate, Firewall, Network, ProcessState};
 
@@ -137,6 +137,10 @@ impl Network {
                     if let Some(seeds) = self.seeds.clone() {
                         self.input(n, Input::SeedsResolved(seeds));
                     }
+                }
+                Output::Yield { candidacy, handover } => {
+                    let yielded = CandidacyCommand::Yielded(handover);
+                    self.input(n, Input::Command(Command::Candidacy(candidacy, yielded)));
                 }
                 Output::Event(event) => self.events.push((self.now, n, event)),
                 Output::Connected { report, .. } => {

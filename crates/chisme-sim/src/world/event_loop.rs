@@ -2,7 +2,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use chisme_proto::{Command, DEFAULT_PORT, Event, Input, Instant, Output, ProbeId};
+use chisme_proto::{
+    CandidacyCommand, Command, DEFAULT_PORT, Event, Input, Instant, Output, ProbeId,
+};
 
 use super::World;
 use super::event::{Held, PendingProbe, Scheduled, Sent};
@@ -289,6 +291,11 @@ impl World {
             Output::RecordEdited { request, result } => log.edited.push((request, result)),
             Output::CandidacyBegun { candidacy, result } => log.begun.push((candidacy, result)),
             Output::Granted { candidacy, grant } => self.granted(index, candidacy, grant),
+            // A simulated application has no requests in flight.
+            Output::Yield { candidacy, handover } => {
+                let yielded = Command::Candidacy(candidacy, CandidacyCommand::Yielded(handover));
+                self.feed(index, Input::Command(yielded));
+            }
             Output::Received(received) => {
                 log.received.push((now, received.clone()));
                 self.notify(|observer, world| observer.received(world, index, &received));

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use chisme_proto::{
@@ -83,6 +83,8 @@ struct Inner {
     channels: Arc<Channels>,
     fixed: FixedSettings,
     task: NodeTask,
+    /// The longest time for which a leave may wait for key guards.
+    key_guard_time: Mutex<Duration>,
 }
 
 /// A guard that stops the node and waits for its thread to exit when dropped. Field order matters:
@@ -166,7 +168,8 @@ impl ConnectReport {
 /// # This node and its members
 impl Cluster {
     pub(super) fn new(channels: Channels, fixed: FixedSettings, task: NodeTask) -> Self {
-        Self(Arc::new(Inner { channels: Arc::new(channels), fixed, task }))
+        let key_guard_time = Mutex::default();
+        Self(Arc::new(Inner { channels: Arc::new(channels), fixed, task, key_guard_time }))
     }
 
     /// Returns the name of this node.
@@ -296,14 +299,16 @@ impl Cluster {
     /// Leaves the cluster gracefully and stops the node, within about one second.
     ///
     /// Peers report `Left`, not `Down`. The port is released when the call returns. If the node is
-    /// stuck, the call logs a warning and returns after 2 s.
+    /// stuck, the call logs a warning and returns after 2 s, plus the time that key guards may
+    /// take.
     ///
     /// Peers receive the tags and services as they were before this call, so the `Left` event can
     /// carry state for a successor. A [`Registration`](crate::Registration) that is dropped before
     /// the call returns may still deregister its service.
     ///
     /// As soon as the leave begins, the node drops out of its own member and instance lists, so it
-    /// owns no keys, and its watches end.
+    /// owns no keys, and its watches end. If requests still [hold](crate::Owners::hold) keys, the
+    /// call also waits for their guards, for at most a fifth of the lease.
     ///
     /// Not cancel safe: once begun, the leave continues as long as a handle exists.
     pub async fn leave(&self) {
@@ -313,7 +318,18 @@ impl Cluster {
             _ = self.request(Request::Leave).await;
             self.stopped().await
         };
-        self.wait_for_end(leave).await;
+        let timeout = STOP_TIMEOUT + *self.key_guard_time();
+        self.wait_for_end(timeout, leave).await;
+    }
+
+    /// Lets [`leave`](Self::leave) wait for the guards of a service with this stop time.
+    pub(crate) fn allow_for_key_guards(&self, stop_time: Duration) {
+        let mut longest = self.key_guard_time();
+        *longest = stop_time.max(*longest);
+    }
+
+    fn key_guard_time(&self) -> MutexGuard<'_, Duration> {
+        self.0.key_guard_time.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Stops the node without leaving, as if its process had crashed. Peers report `Down`.
@@ -324,18 +340,18 @@ impl Cluster {
     /// Not cancel safe: the node may stop anyway.
     pub async fn stop(&self) {
         self.0.task.stop.modify(|()| ());
-        self.wait_for_end(self.stopped()).await;
+        self.wait_for_end(STOP_TIMEOUT, self.stopped()).await;
     }
 
-    /// Waits for `end`, but gives up with a warning if the node is stuck for [`STOP_TIMEOUT`].
-    async fn wait_for_end(&self, end: impl Future<Output = StopReason>) {
+    /// Waits for `end`, but gives up with a warning if the node is stuck for `timeout`.
+    async fn wait_for_end(&self, timeout: Duration, end: impl Future<Output = StopReason>) {
         let task = &self.0.task;
         if task.thread.is_none() {
-            Executor::Caller.timeout(STOP_TIMEOUT, end).await;
+            Executor::Caller.timeout(timeout, end).await;
             return warn_unless_closed(&task.sockets);
         }
         let sockets = task.sockets.clone();
-        let expired = task.watchdog.wait(STOP_TIMEOUT, move || warn_unless_closed(&sockets));
+        let expired = task.watchdog.wait(timeout, move || warn_unless_closed(&sockets));
         // A `Drop` may block on this call inside a task. It cannot yield, so tokio's budget for the
         // task would not be renewed.
         unconstrained(async {

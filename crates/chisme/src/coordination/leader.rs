@@ -8,7 +8,7 @@ use chisme_proto::{CandidacyCommand, Goal, Grant, Instant, Right};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::participation::Participation;
+use super::participation::{Participation, Work};
 use super::quorum::Quorum;
 use crate::driver::Granted;
 use crate::view::latest;
@@ -24,7 +24,8 @@ impl Cluster {
     ///
     /// `quorum` is the maximum number of candidates that can run at once, including extra ones
     /// during a rollout, or a [`Quorum`] that also sets the lease time. The leader needs votes from
-    /// a majority of that number. Members that are not candidates do not vote.
+    /// a majority of that number. Members that are not candidates do not vote. If the service may
+    /// run with a single replica, see [`Quorum::allow_split_brain`].
     ///
     /// ```no_run
     /// # async fn send_invoices(_: chisme::Term) {}
@@ -83,7 +84,7 @@ impl Cluster {
         quorum: impl Into<Quorum>,
     ) -> Result<Candidacy, Error> {
         let goal = Goal::Lead(job.to_owned());
-        let participation = Participation::begin(self, goal, quorum.into(), None).await?;
+        let participation = Participation::begin(self, goal, quorum.into(), Work::Job).await?;
         let state = Arc::default();
         let grants = participation.grants.clone();
         let mut task = JoinSet::new();
@@ -213,8 +214,10 @@ fn lock(state: &Mutex<CampaignState>) -> MutexGuard<'_, CampaignState> {
 /// within [`stop_time`](Self::stop_time) of [`lost`](Self::lost):** a successor does not wait
 /// longer.
 ///
-/// A task on the runtime that received the guard requests the renewals. If that runtime hangs for
-/// more than 40 % of a lease, or shuts down, the term may end.
+/// The lease is renewed only while the runtime that received the guard runs tasks. If that runtime
+/// hangs for more than 40 % of a lease, or shuts down, the term may end. A long queue of tasks does
+/// not end it. But such a queue can delay the task that waits for `lost`, above all on a
+/// current-thread runtime, so let each of many tasks check [`is_held`](Self::is_held) first.
 ///
 /// A process can freeze between its check and its next write, and outlive its term. If that write
 /// would cause harm, send [`term`](Self::term) with it, and let your store reject older terms. See
@@ -233,9 +236,7 @@ pub struct Leader {
 impl Leader {
     fn new(participation: Arc<Participation>, term: Term, stop_time: Duration) -> Self {
         let is_lost = Arc::<AtomicBool>::default();
-        let mut renewals = JoinSet::new();
-        let has_ended = Arc::clone(&is_lost);
-        renewals.spawn(participation.repeat(CandidacyCommand::Renew(term), has_ended));
+        let renewals = participation.repeat(CandidacyCommand::Renew(term), Arc::clone(&is_lost));
         Self { participation, term, stop_time, is_lost, _renewals: renewals }
     }
 
@@ -274,16 +275,17 @@ impl Leader {
     /// Needs a tokio runtime with time enabled. Cancel safe.
     pub async fn lost(&self) {
         let participation = &self.participation;
-        let mut grants = participation.grants.clone();
         loop {
-            grants.get_and_mark();
             let left = self.time_left();
             if left.is_zero() {
                 return;
             }
             // Wake at least once per interval. Timers stop during a system suspend, so a single
             // long sleep could overshoot the lease.
-            _ = timeout(left.min(participation.interval()), grants.changed()).await;
+            let wait = left.min(participation.interval());
+            // Only the end of the candidacy cuts a term short, so renewals need not wake this task.
+            // A task that the node's thread wakes is queued behind all spawned tasks.
+            _ = timeout(wait, participation.grants.closed()).await;
         }
     }
 }

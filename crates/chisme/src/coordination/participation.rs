@@ -5,11 +5,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use chisme_proto::{CandidacyCommand, CandidacyId, Goal, Grant, LeaseTime, Subject};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::time::sleep;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::quorum::Quorum;
+use crate::driver::key_guards::KeyGuards;
 use crate::driver::{Granted, LivenessCheck, Release, Request};
+use crate::system::executor::Executor;
+use crate::system::runtime_probe::RuntimeProbe;
 use crate::view::latest;
 use crate::{Cluster, Error, Stopped, Term};
 
@@ -24,33 +29,48 @@ pub(super) struct Participation {
     pub(super) grants: latest::Receiver<Granted>,
 }
 
+/// What a candidacy does while it has a grant.
+pub(super) enum Work {
+    /// It runs a job in this process.
+    Job,
+    /// It runs a job in another process.
+    ProxiedJob(LivenessCheck),
+    /// It serves keys, under these guards.
+    Keys(Arc<KeyGuards>),
+}
+
 impl Participation {
-    /// Begins a candidacy. `liveness` is given if its work runs in another process.
     pub(super) async fn begin(
         cluster: &Cluster,
         goal: Goal,
         quorum: Quorum,
-        liveness: Option<LivenessCheck>,
+        work: Work,
     ) -> Result<Self, Error> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-        let lease = LeaseTime::new(quorum.lease).ok_or_else(|| {
-            Error::invalid(format!("invalid lease {:?}: expected 1s to 60s", quorum.lease))
-        })?;
+        let lease = quorum.lease_time()?;
         let id = CandidacyId(NEXT_ID.fetch_add(1, Ordering::Relaxed));
         // Reserve a queue slot before creating `Self`. Otherwise, cancelling this call while it
         // waits would drop `Self` and withdraw a candidacy that never began.
         let room = cluster.channels().requests.reserve().await?;
         let (sender, grants) = latest::channel(Granted::default());
-        let on_drop = match liveness {
-            Some(_) => Release::Abandon(id),
-            None => Release::Withdraw(id),
+        let (on_drop, liveness, key_guards) = match work {
+            Work::Job => (Release::Withdraw(id), None, None),
+            Work::ProxiedJob(liveness) => (Release::Abandon(id), Some(liveness), None),
+            Work::Keys(guards) => (Release::Withdraw(id), None, Some(guards)),
         };
         // From here on, cancelling this call drops `participation`, which ends the candidacy.
         let participation = Self { cluster: cluster.clone(), id, lease, on_drop, grants };
         let subject = goal.subject();
         let (answer, result) = oneshot::channel();
         let command = CandidacyCommand::Begin { goal, bound: quorum.bound, lease };
-        room.send(Request::BeginCandidacy { id, command, grants: sender, liveness, answer });
+        room.send(Request::BeginCandidacy {
+            id,
+            command,
+            grants: sender,
+            liveness,
+            key_guards,
+            answer,
+        });
         result.await.map_err(|_| Stopped)?.map_err(Error::of_candidacy)?;
         participation.show_to_platform(subject, quorum.lease);
         Ok(participation)
@@ -84,26 +104,45 @@ impl Participation {
         self.lease.command_interval()
     }
 
-    /// Returns a future that repeats `command` until `has_ended` is set or the node stops.
+    /// Repeats `command` until `has_ended` is set, the result is dropped, or the node stops. The
+    /// command is sent only while the current runtime makes progress, so that the core stops asking
+    /// for votes if that runtime hangs or shuts down.
     ///
-    /// Spawn the future on the application's runtime, so that the core stops asking for votes if
-    /// that runtime hangs or shuts down.
+    /// The task runs on the node's thread. On the current runtime it would wait behind the
+    /// application's tasks, and a leader that spawns many of them would lose its term.
     pub(super) fn repeat(
         &self,
         command: CandidacyCommand,
         has_ended: Arc<AtomicBool>,
-    ) -> impl Future<Output = ()> + use<> {
+    ) -> JoinSet<()> {
         let requests = self.cluster.channels().requests.clone();
         let id = self.id;
         let interval = self.interval();
-        async move {
-            while !has_ended.load(Ordering::SeqCst) {
-                if requests.send(Request::Candidacy(id, command.clone())).await.is_err() {
+        let executor = self.cluster.executor();
+        let application = match executor {
+            Executor::NodeThread(_) => Some(Handle::current()),
+            // The task shares the application's runtime, so it hangs with it.
+            Executor::Caller => None,
+        };
+        executor.spawn(async move {
+            let mut probe = application.as_ref().map(RuntimeProbe::new);
+            loop {
+                let next = Instant::now() + interval;
+                let is_working = match &mut probe {
+                    Some(probe) => makes_progress(probe, next).await,
+                    None => true,
+                };
+                if has_ended.load(Ordering::SeqCst) {
                     return;
                 }
-                sleep(interval).await;
+                if is_working
+                    && requests.send(Request::Candidacy(id, command.clone())).await.is_err()
+                {
+                    return;
+                }
+                sleep_until(next).await;
             }
-        }
+        })
     }
 
     /// Returns a closure that resigns a term. The closure does not keep the candidacy alive.
@@ -122,6 +161,15 @@ impl Participation {
     /// are repeated.
     pub(super) fn try_send(&self, command: CandidacyCommand) {
         self.cluster.channels().requests.try_send(Request::Candidacy(self.id, command));
+    }
+}
+
+/// Returns whether a runtime answers a ping by `deadline`, or runs other tasks in the meantime.
+async fn makes_progress(probe: &mut RuntimeProbe, deadline: Instant) -> bool {
+    probe.ping();
+    match timeout_at(deadline, probe.answered()).await {
+        Ok(()) => !probe.has_shut_down(),
+        Err(_) => probe.has_progressed(),
     }
 }
 

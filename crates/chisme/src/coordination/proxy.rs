@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use chisme_proto::{CandidacyCommand, Goal, Right};
 
-use super::participation::Participation;
+use super::participation::{Participation, Work};
 use super::quorum::Quorum;
 use crate::driver::LivenessCheck;
-use crate::{Cluster, Error, Stopped, Term};
+use crate::{Cluster, Error, NotReady, Stopped, Term};
 
 /// A candidacy on behalf of another process.
 ///
@@ -39,7 +39,7 @@ impl ProxyCandidacy {
     ) -> Result<Self, Error> {
         let goal = Goal::Lead(job.to_owned());
         let liveness = LivenessCheck(Box::new(is_alive));
-        Ok(Self(Participation::begin(cluster, goal, quorum, Some(liveness)).await?))
+        Ok(Self(Participation::begin(cluster, goal, quorum, Work::ProxiedJob(liveness)).await?))
     }
 
     /// Returns how often to repeat [`campaign`](Self::campaign) or [`renew`](Self::renew).
@@ -50,6 +50,14 @@ impl ProxyCandidacy {
     /// Returns how long the work may go on after a term.
     pub fn stop_time(&self) -> Duration {
         self.0.lease.stop_time()
+    }
+
+    /// Checks whether the node is ready, which a candidate must be if split brain is allowed.
+    ///
+    /// # Errors
+    /// As [`Cluster::readiness`].
+    pub fn readiness(&self) -> Result<(), NotReady> {
+        self.0.cluster.readiness()
     }
 
     /// Asks for votes, if the job has no leader.

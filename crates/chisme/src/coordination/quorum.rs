@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use chisme_proto::LeaseTime;
+use chisme_proto::{ALLOW_SPLIT_BRAIN, LeaseTime};
+
+use crate::Error;
 
 /// The size of an election and its lease time. Give all participants the same values.
 ///
@@ -30,9 +32,34 @@ impl Quorum {
     ///
     /// A holder needs votes from a majority of that number: 2 of 3, or 3 of 4 or 5. The bound is
     /// from 1 to [`MAX_CANDIDATES`](crate::MAX_CANDIDATES) for a job, and to
-    /// [`MAX_OWNERS`](crate::MAX_OWNERS) for keys.
+    /// [`MAX_OWNERS`](crate::MAX_OWNERS) for keys. A bound of 1 is the same as
+    /// [`allow_split_brain`](Self::allow_split_brain).
     pub const fn new(bound: usize) -> Self {
         Self { bound, lease: LeaseTime::DEFAULT.length() }
+    }
+
+    /// Creates the settings for any number of participants, including a single one, at the price
+    /// that **each side of a network partition has its own leader** and its own key owners.
+    ///
+    /// A holder needs votes from a majority of the participants that are up, instead of a fixed
+    /// number. So a lone replica leads, and an autoscaler can add and remove replicas freely. Use
+    /// this if running the work twice for a while is harmless, or if your store fences it.
+    ///
+    /// ```no_run
+    /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::Error> {
+    /// let leader = cluster.lead("warm-cache", chisme::Quorum::allow_split_brain()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// - A node leads or owns keys only once it has been [ready](crate::Cluster::readiness) for a
+    ///   lease, because until then it does not know the other participants.
+    /// - After the sides of a partition have found each other again, two leaders may remain for
+    ///   three leases, about 7 s by default.
+    /// - If the leader of a pair freezes, the other replica takes over only when the leader is
+    ///   reported down.
+    pub const fn allow_split_brain() -> Self {
+        Self::new(ALLOW_SPLIT_BRAIN)
     }
 
     /// Sets the lease time, from 1 s to 60 s. Default: 2.5 s.
@@ -47,6 +74,12 @@ impl Quorum {
     pub const fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease;
         self
+    }
+
+    pub(super) fn lease_time(self) -> Result<LeaseTime, Error> {
+        LeaseTime::new(self.lease).ok_or_else(|| {
+            Error::invalid(format!("invalid lease {:?}: expected 1s to 60s", self.lease))
+        })
     }
 }
 

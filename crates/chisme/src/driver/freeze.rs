@@ -157,6 +157,7 @@ impl Driver {
     async fn check_deadlines(&mut self, frozen_since: Instant) -> Instant {
         let now = self.clock.now();
         self.grants.end_expired(now);
+        self.finish_handovers();
         if now - frozen_since >= MAX_DEFERRAL {
             self.answers.fail_as_stalled();
         }

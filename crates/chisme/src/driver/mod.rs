@@ -8,7 +8,9 @@ mod cookie_saver; // saves a rotated cookie in the background
 mod datagrams; // the main socket
 mod freeze; // pauses the node meanwhile
 mod grants; // what a candidacy may do
+mod handovers; // lets keys move once their requests have finished
 mod inbox; // receives the calls from `Cluster` handles
+pub(crate) mod key_guards; // the keys that requests hold
 mod outputs; // executes what the node asks for
 mod probe_waits; // waits for a kernel's answer to a probe
 mod probes; // the probes' own sockets
@@ -41,6 +43,7 @@ use self::datagrams::Socket;
 use self::freeze::Freeze;
 use self::grants::Grants;
 pub(crate) use self::grants::{Granted, LivenessCheck};
+use self::handovers::Handovers;
 pub(crate) use self::inbox::Inbox;
 use self::probes::Probes;
 pub(crate) use self::publishing::Publisher;
@@ -74,6 +77,7 @@ pub(crate) struct Driver {
     answers: Answers,
     guards: ServiceGuards,
     grants: Grants,
+    handovers: Handovers,
     freeze: Freeze,
     warnings: Warnings,
     is_leaving: bool,
@@ -113,6 +117,8 @@ enum Step {
     SeedsLookedUp(Input<'static>),
     /// An attempt to save a cookie has finished. Holds the key id on success.
     CookieSaved(Option<KeyId>),
+    /// Let the keys move that no request holds any longer.
+    FinishHandovers,
     /// Report a lasting condition to the log and the event streams.
     Warn(Warning),
 }
@@ -136,6 +142,7 @@ impl Driver {
             answers: Answers::default(),
             guards: ServiceGuards::default(),
             grants: Grants::default(),
+            handovers: Handovers::default(),
             freeze: Freeze::new(parts.runtime_watch),
             warnings: Warnings::default(),
             is_leaving: false,
@@ -166,7 +173,9 @@ impl Driver {
     async fn wait(&mut self, stop: &latest::Receiver<()>) -> Option<Step> {
         let node_due = self.timer.convert(self.node.poll_timeout(), &self.clock);
         let read_due = self.socket.stale_filter.due().map(tokio::time::Instant::from_std);
-        let due = [node_due, self.seed_lookups.warning_due(), read_due].into_iter().flatten().min();
+        let handover_due = self.handovers.next_deadline().map(|due| self.clock.to_tokio(due));
+        let deadlines = [node_due, self.seed_lookups.warning_due(), read_due, handover_due];
+        let due = deadlines.into_iter().flatten().min();
         tokio::select! {
             // Poll in a fixed order to keep simulations deterministic. Requests, the socket and the
             // timer cannot starve, because each turn checks them.
@@ -208,6 +217,9 @@ impl Driver {
         {
             self.step(Step::Request(request)).await;
         }
+        if self.handovers.next_deadline().is_some_and(|due| due <= self.clock.now()) {
+            self.step(Step::FinishHandovers).await;
+        }
         if self.node.poll_timeout().is_some_and(|due| due <= self.clock.now()) {
             self.step(Step::Input(Input::Timeout)).await;
         }
@@ -245,6 +257,7 @@ impl Driver {
             Step::CookieSaved(Some(key)) => self.input(Input::Command(Command::SetSaved(key))),
             // The save failed, but a newer cookie may be queued.
             Step::CookieSaved(None) => self.cookie_saver.start_if_idle(&self.platform),
+            Step::FinishHandovers => self.finish_handovers(),
             Step::Warn(warning) => self.queue_event(Event::Warning(warning)),
         }
         self.publish();
@@ -252,6 +265,21 @@ impl Driver {
 
     /// Passes one input to the node, and executes the outputs.
     fn input(&mut self, input: Input<'_>) {
+        self.pass_input(input);
+        if self.handovers.has_new() {
+            self.finish_handovers();
+        }
+    }
+
+    /// Tells the node of each handover that no guard blocks.
+    fn finish_handovers(&mut self) {
+        while let Some((id, handover)) = self.handovers.pop_unblocked(self.clock.now()) {
+            let yielded = Command::Candidacy(id, CandidacyCommand::Yielded(handover));
+            self.pass_input(Input::Command(yielded));
+        }
+    }
+
+    fn pass_input(&mut self, input: Input<'_>) {
         let now = self.freeze.core_time.unwrap_or_else(|| self.clock.now());
         // A candidate may have died while this process was paused. Its handle would report that
         // only after the node has answered the waiting vote requests.

@@ -41,8 +41,12 @@ impl Driver {
             Output::Stopped(reason) => self.publisher.stop_reason = Some(reason),
             Output::CandidacyBegun { candidacy, result } => self.grants.begun(candidacy, result),
             Output::Granted { candidacy, grant } => {
-                self.grants.publish(candidacy, grant, self.clock.now());
+                let now = self.clock.now();
+                // The guards come first, so that `hold` succeeds as soon as `owns` is true.
+                self.handovers.set_grant(candidacy, grant.as_ref(), now);
+                self.grants.publish(candidacy, grant, now);
             }
+            Output::Yield { candidacy, handover } => self.handovers.begin(candidacy, handover),
             Output::Connected { request, report } => {
                 if let Some(Answer::Connect(answer)) = self.answers.take(request) {
                     _ = answer.send(Ok(report));
@@ -98,6 +102,7 @@ const fn refers_to_snapshot(output: &Output) -> bool {
         | Output::DepartedChanged
         | Output::Stopped(_)
         | Output::Granted { .. }
+        | Output::Yield { .. }
         | Output::Ponged { .. }
         | Output::Published { .. }
         | Output::KeysChanged { .. } => false,

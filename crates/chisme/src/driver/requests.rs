@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use super::Driver;
 use super::answers::Answer;
 use super::grants::{Granted, LivenessCheck};
+use super::key_guards::KeyGuards;
 use super::publish_slots::PublishSlot;
 use crate::driver::service_guards::GuardId;
 use crate::error::Error;
@@ -52,6 +53,8 @@ pub(crate) enum Request {
         command: CandidacyCommand,
         grants: latest::Sender<Granted>,
         liveness: Option<LivenessCheck>,
+        /// Must be set if the goal is to own keys.
+        key_guards: Option<Arc<KeyGuards>>,
         answer: oneshot::Sender<Result<(), CandidacyError>>,
     },
     Candidacy(CandidacyId, CandidacyCommand),
@@ -92,7 +95,7 @@ pub(crate) type TagTurn = latest::Sender<()>;
 ///
 /// The release queue stays short because guards are only created by requests, and the driver
 /// handles all releases before each request. The queue holds at most one release per queued
-/// request and per service, plus a resignation and a withdrawal for each of up to
+/// request and per service, plus a withdrawal and a resignation or a key guard for each of up to
 /// [`MAX_CANDIDACIES`](chisme_proto::MAX_CANDIDACIES) candidacies.
 #[derive(Clone, Debug)]
 pub(crate) enum Release {
@@ -101,6 +104,8 @@ pub(crate) enum Release {
     Resign(CandidacyId, Term),
     Withdraw(CandidacyId),
     Abandon(CandidacyId),
+    /// A handover may have been waiting for this guard.
+    KeyGuard,
 }
 
 impl Driver {
@@ -137,7 +142,10 @@ impl Driver {
             // Skip the request if the caller has cancelled it. The matching withdrawal may already
             // have been handled, in which case a candidacy started now would never end.
             Request::BeginCandidacy { answer, .. } if answer.is_closed() => return,
-            Request::BeginCandidacy { id, command, grants, liveness, answer } => {
+            Request::BeginCandidacy { id, command, grants, liveness, key_guards, answer } => {
+                if let Some(key_guards) = key_guards {
+                    self.handovers.add_service(id, key_guards);
+                }
                 self.grants.open(id, grants, liveness, answer);
                 Command::Candidacy(id, command)
             }
@@ -217,8 +225,10 @@ impl Driver {
             }
             Release::Withdraw(id) => {
                 self.grants.close(id);
-                Command::Candidacy(id, CandidacyCommand::Withdraw)
+                self.input(Input::Command(Command::Candidacy(id, CandidacyCommand::Withdraw)));
+                return self.handovers.remove_service(id);
             }
+            Release::KeyGuard => return self.finish_handovers(),
         };
         self.input(Input::Command(command));
     }

@@ -32,6 +32,16 @@ impl Executor {
         }
     }
 
+    /// Runs `task` in the background, until the result is dropped or the node has stopped.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinSet<()> {
+        let mut tasks = JoinSet::new();
+        match self {
+            Self::NodeThread(runtime) => tasks.spawn_on(task, runtime),
+            Self::Caller => tasks.spawn(task),
+        };
+        tasks
+    }
+
     /// Waits for `time`, or until the node has stopped.
     pub(crate) async fn sleep(&self, time: Duration) {
         // The timer must be created inside the task, where a runtime exists.

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 pub(crate) fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     let slot = RwLock::new(Slot { value, version: 0, is_closed: false });
-    let shared = Arc::new(Shared { slot, changed: Notify::new() });
+    let shared = Arc::new(Shared { slot, changed: Notify::new(), closed: Notify::new() });
     (Sender(Arc::clone(&shared)), Receiver { shared, seen: 0 })
 }
 
@@ -31,6 +31,7 @@ pub(crate) struct Closed;
 struct Shared<T> {
     slot: RwLock<Slot<T>>,
     changed: Notify,
+    closed: Notify,
 }
 
 #[derive(Debug)]
@@ -67,6 +68,7 @@ impl<T: Clone> Sender<T> {
 impl<T> Drop for Sender<T> {
     fn drop(&mut self) {
         self.0.write(|slot| slot.is_closed = true);
+        self.0.closed.notify_waiters();
     }
 }
 
@@ -77,6 +79,14 @@ impl<T: Clone> Receiver<T> {
 
     pub(crate) fn is_closed(&self) -> bool {
         self.shared.read().is_closed
+    }
+
+    /// Waits until the sender is dropped, without being woken by new values. Cancel safe.
+    pub(crate) async fn closed(&self) {
+        let notified = self.shared.closed.notified();
+        if !self.is_closed() {
+            notified.await;
+        }
     }
 
     /// Returns the current value and marks it as seen.

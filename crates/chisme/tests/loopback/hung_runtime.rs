@@ -4,7 +4,8 @@
 //! the server's other threads.
 
 use std::pin::pin;
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
@@ -248,6 +249,72 @@ async fn saturated_runtime_that_lags_by_a_second_stays_up() {
     }
     let goes_down = crate::until(&peer, |peer| peer.members().len() == 1);
     timeout(Duration::from_secs(16), goes_down).await.expect_err("the server stays up");
+}
+
+/// Spawns tasks that keep their worker for a millisecond each, until `is_done`.
+fn spawn_backlog(is_done: &Arc<AtomicBool>) {
+    for _ in 0..100_000 {
+        let is_done = Arc::clone(is_done);
+        tokio::spawn(async move {
+            if !is_done.load(Ordering::Relaxed) {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+        });
+    }
+}
+
+#[tokio::test]
+async fn frozen_node_resumes_with_its_runtime_although_its_ping_still_waits() {
+    let server = Server::start(node("server@h", "127.0.0.1")).await;
+    let (deadlock, released) = mpsc::channel::<()>();
+    let is_done = Arc::default();
+    let for_tasks = Arc::clone(&is_done);
+    server.runtime().spawn(async move {
+        spawn_backlog(&for_tasks);
+        released.recv()
+    });
+    until(async || server.is_frozen().await).await;
+
+    drop(deadlock);
+    until(async || !server.is_frozen().await).await;
+    assert!(server.runtime().metrics().num_alive_tasks() > 1_000, "the backlog remains");
+    is_done.store(true, Ordering::Relaxed);
+}
+
+/// On a current-thread runtime, a task that a timer wakes waits behind the whole backlog.
+#[test]
+#[ignore = "slow: waits for leases"]
+fn leader_keeps_its_term_behind_a_backlog_of_tasks() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.expect("a runtime").block_on(async {
+        let cluster = started("server@h").await;
+        let leader = in_time(cluster.lead("job", Quorum::allow_split_brain())).await;
+        let leader = leader.expect("a valid job");
+        let is_done = Arc::default();
+        spawn_backlog(&is_done);
+        timeout(Duration::from_secs(5), leader.lost()).await.expect_err("the term lasts");
+        is_done.store(true, Ordering::Relaxed);
+    });
+}
+
+#[tokio::test]
+#[ignore = "slow: waits for leases"]
+async fn leader_learns_of_its_loss_before_its_backlog_is_done() {
+    let witness = started("witness@h").await;
+    let server = Server::beside(&witness).await;
+    let vote = witness.candidacy("job", 3).await.expect("a valid job");
+    let cluster = server.cluster.clone();
+    let is_done = Arc::<AtomicBool>::default();
+    let job = server.runtime().spawn(async move {
+        let leader = cluster.lead("job", 3).await.expect("the node runs");
+        spawn_backlog(&is_done);
+        drop(vote);
+        leader.lost().await;
+        let backlog = tokio::runtime::Handle::current().metrics().num_alive_tasks();
+        is_done.store(true, Ordering::Relaxed);
+        backlog
+    });
+    assert!(in_time(job).await.expect("no panic") > 1_000);
 }
 
 #[tokio::test]

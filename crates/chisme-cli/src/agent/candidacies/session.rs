@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use chisme::internal::ProxyCandidacy;
 use chisme::{Stopped, Term};
+use chisme_proto::ALLOW_SPLIT_BRAIN;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -104,6 +105,11 @@ impl Session {
                 self.release(won.term);
             }
             return Role::Witness { reason: why.to_string() };
+        }
+        if self.request.max_candidates == ALLOW_SPLIT_BRAIN
+            && let Err(why) = self.candidacy.readiness()
+        {
+            return Role::Witness { reason: format!("the agent is not ready: {why}") };
         }
         self.candidacy.campaign();
         let elected = timeout(self.candidacy.interval(), self.candidacy.elected(self.released));

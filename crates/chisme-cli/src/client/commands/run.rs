@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use chisme::internal::in_background;
+use chisme_proto::ALLOW_SPLIT_BRAIN;
 use chisme_terminal::UsageError;
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use signal_hook::iterator::SignalsInfo;
@@ -60,7 +61,9 @@ pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitC
     let kind = if args.leader.is_some() { Program::Leader } else { Program::Service };
     let mut runner =
         Runner { args, registration, signals: listen(kind)?, orphans: Orphans::adopt()? };
-    let status = match args.leader.as_deref().zip(args.max_candidates) {
+    let max_candidates =
+        if args.allow_split_brain { Some(ALLOW_SPLIT_BRAIN) } else { args.max_candidates };
+    let status = match args.leader.as_deref().zip(max_candidates) {
         Some((job, max_candidates)) => {
             let service = spec.as_ref().map(|(id, _)| id.clone());
             let request = CandidacyRequest {

@@ -14,17 +14,21 @@ use super::values;
 pub(crate) struct RunArgs {
     /// Service name to register, and the port that the program listens on.
     #[arg(long, value_name = "NAME:PORT", value_parser = values::service_and_port)]
-    #[arg(required_unless_present_any = ["leader", "max_candidates"])]
+    #[arg(required_unless_present_any = ["leader", "quorum"])]
     pub(crate) service: Option<(String, u16)>,
     /// Run the program only while this node is the elected leader of JOB. The program gets its
     /// fencing token in CHISME_LEADER_TERM.
-    #[arg(long, value_name = "JOB", value_parser = values::service_name, requires = "max_candidates")]
+    #[arg(long, value_name = "JOB", value_parser = values::service_name, requires = "quorum")]
     pub(crate) leader: Option<String>,
     /// Maximum number of candidates for the job that can run at the same time. A leader needs a
     /// majority of this number.
-    #[arg(long, value_name = "N", requires = "leader")]
+    #[arg(long, value_name = "N", group = "quorum", requires = "leader")]
     #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=MAX_CANDIDATES as u64))]
     pub(crate) max_candidates: Option<usize>,
+    /// Elect a leader among any number of candidates, even a single one. The price is that each
+    /// side of a network partition has its own leader.
+    #[arg(long, group = "quorum", requires = "leader")]
+    pub(crate) allow_split_brain: bool,
     /// Lease time of the job, from 1s to 60s. Failover after a crash takes this long, and a leader
     /// survives a network outage of 40 % of it. Use the same value on all candidates.
     /// [default: 2.5s]
