@@ -1,6 +1,6 @@
 //! Tests when a node becomes ready, and what it says until then.
 
-use chisme::internal::ClusterExt;
+use chisme::internal::{BuilderExt, ClusterExt};
 use chisme::seed::{Contact, SeedError, SeedFuture, SeedSource};
 use chisme::{Builder, Cluster, Cookie, ErrorKind, NotReady, Service, Stopped};
 use chisme_proto::{ContactResult, Greeting};
@@ -113,6 +113,28 @@ async fn set_up(situation: &str, network: &Network) -> (Builder, Option<Cluster>
             (node.seed("a"), Some(start(namesake.run_on(network.host("a"))).await))
         }
         _ => panic!("the book has a row without a test: {situation}"),
+    }
+}
+
+/// An agent offers its own instances while `misses_former_peers` is set.
+#[tokio::test(start_paused = true)]
+async fn restarted_node_misses_only_its_peers_unless_it_is_rejected_or_requires_seeds() {
+    for (situation, expected) in [
+        ("no seeds", true),
+        ("no answer for 8 s, and a seed that is silent or sends no greeting on TCP", true),
+        ("a DNS timeout or server failure, or a seed file or command that fails", true),
+        ("a ready node that does not answer the handshake (wrong cookie or cluster name)", false),
+        ("a node that refuses it", false),
+    ] {
+        for require_seeds in [false, true] {
+            let network = Network::new(1);
+            let (builder, _other) = set_up(situation, &network).await;
+            let node = start(builder.had_peers(true).require_seeds(require_seeds)).await;
+            sleep(millis(8_050)).await;
+            assert!(node.readiness().is_err(), "{situation}");
+            let misses_only_peers = node.connectivity().misses_former_peers;
+            assert_eq!(misses_only_peers, expected && !require_seeds, "{situation}");
+        }
     }
 }
 

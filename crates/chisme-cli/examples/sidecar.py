@@ -16,7 +16,7 @@ def register():  # the agent deregisters the service 1.5 s after the last reques
 
 def follow_instances():
     for line in urlopen(f"{AGENT}/events"):
-        if line.startswith(b"event:"):
+        if line.startswith((b"event:", b":")):  # also on keep-alives, as instances can expire
             instances[:] = json.load(urlopen(f"{AGENT}/instances/hello"))
 
 def call():

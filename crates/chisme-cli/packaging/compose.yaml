@@ -4,6 +4,7 @@
 services:
   node:
     image: ${CHISME_IMAGE:-chisme}
+    restart: unless-stopped
     environment:
       CHISME_SNAME: node # followed by @ and the container ID
       # The agents refuse to start without it: export CHISME_COOKIE=$(chisme cookie --print)
@@ -22,8 +23,8 @@ services:
       test: [CMD, /chisme, wait, --members, "1", --timeout, 1s]
       interval: 10s
     read_only: true
-    tmpfs: ["/run/chisme:uid=65532,mode=0700"]
-    # An anonymous volume, so that each replica has its own.
-    volumes: [/var/lib/chisme]
+    # Anonymous volumes, so that each replica has its own. A tmpfs would empty /run/chisme at each
+    # restart, which the agent takes for a reboot that has ended its services.
+    volumes: [/run/chisme, /var/lib/chisme]
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]

@@ -103,7 +103,7 @@ fn instances_watch_reports_registration_and_leave() {
     assert_eq!(next(), "[]");
     chisme(pair.dir(0), &["services", "register", "billing", "--port", "80"]).expect_success();
     assert!(next().contains("\"port\":80"));
-    pair.agents[0].leave();
+    chisme(pair.dir(0), &["leave"]).expect_success();
     assert_eq!(next(), "[]");
     pair.agents[1].leave();
     assert_eq!(watch.wait().expect("wait for the child").code(), Some(1));

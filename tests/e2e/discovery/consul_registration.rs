@@ -35,12 +35,15 @@ fn other_agents_follow_ttl_checks_and_maintenance() {
     for (path, passes) in [
         ("check/pass/service:web-1", true),
         ("service/maintenance/web-1?enable=true", false),
-        ("service/maintenance/web-1?enable=false", true),
+        ("service/maintenance/web-1?enable=false", false),
+        ("check/pass/service:web-1", true),
         ("maintenance?enable=true", false),
-        ("maintenance?enable=false", true),
+        ("maintenance?enable=false", false),
+        ("check/pass/service:web-1", true),
         ("check/fail/service:web-1", false),
     ] {
         put(&owner, path, &Value::Null);
+        expect_passing(&owner, passes);
         expect_passing(&reader, passes);
     }
     put(&owner, "service/deregister/web-1", &Value::Null);

@@ -203,14 +203,13 @@ mod linux {
         }
         let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/../chisme-book/src/how-to/proxies.md");
         let guide = fs::read_to_string(guide).expect("read the file");
-        let start = guide.find("resolvers chisme\n").expect("the recipe");
+        let start = guide.find("defaults\n").expect("the recipe");
         let recipe = guide[start..].split("```").next().expect("its end");
         let recipe = recipe.replace("127.0.0.1:8600", &fixture.loopback.dns(1).to_string());
         let recipe = recipe.replace("bind :80", &format!("bind {}", fixture.loopback.http(9)));
         let dir = temp_dir();
         let config = dir.path().join("haproxy.cfg");
-        let defaults = "defaults\n    mode tcp\n    timeout connect 1s\n    timeout client 5s\n    timeout server 5s\n\n";
-        fs::write(&config, format!("{defaults}{recipe}")).expect("write the file");
+        fs::write(&config, recipe.replace("mode http", "mode tcp")).expect("write the file");
         let _haproxy = Program::start(Command::new(haproxy).arg("-db").arg("-f").arg(&config));
         // Connects through HAProxy and returns the backend's host number.
         let call = || {

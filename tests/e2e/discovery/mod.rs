@@ -1,7 +1,9 @@
 //! How programs register services, and how existing software discovers them.
 
+mod agent_restart;
 mod consul_api;
 mod consul_registration;
+mod deployment;
 mod dns_server;
 mod fixtures;
 mod health_checks;

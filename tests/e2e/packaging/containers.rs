@@ -1,5 +1,6 @@
 //! Runs agents in local Docker containers, using `packaging/compose.yaml`.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -115,8 +116,10 @@ impl Node {
         format!("node@{}", self.id)
     }
 
-    fn volume(&self) -> String {
-        docker(&["inspect", "--format", "{{range .Mounts}}{{.Name}}{{end}}", &self.id])
+    fn volumes(&self) -> BTreeSet<String> {
+        let names =
+            docker(&["inspect", "--format", "{{range .Mounts}}{{.Name}} {{end}}", &self.id]);
+        names.split_whitespace().map(str::to_owned).collect()
     }
 
     /// Starts the `sidecar.py` example in the container's network namespace.
@@ -227,7 +230,7 @@ fn containers_form_cluster_and_survive_faults() {
     docker(&["restart", &nodes[0].id]);
     expect_complete(&nodes);
     assert_eq!(nodes[0].query("tags")["rack"], "b7", "a restart keeps the state");
-    assert_ne!(nodes[0].volume(), nodes[1].volume());
+    assert!(nodes[0].volumes().is_disjoint(&nodes[1].volumes()));
 
     let killed = nodes.pop().expect("five");
     let since = SystemTime::now();
@@ -248,7 +251,7 @@ fn containers_form_cluster_and_survive_faults() {
     nodes.push(cut_off);
     expect_complete(&nodes);
 
-    let volumes: Vec<_> = nodes.iter().chain([&killed]).map(Node::volume).collect();
+    let volumes: Vec<_> = nodes.iter().chain([&killed]).flat_map(Node::volumes).collect();
     project.scale(2);
     // Scaling down may leave volumes behind. Those that are in use cannot be removed.
     Run::of(Command::new("docker").args(["volume", "rm"]).args(volumes));

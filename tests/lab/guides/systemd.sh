@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Follows the guides "Run under systemd" and "Operate a cluster" on two hosts, which are containers
-# with a real systemd. Needs root, Docker and debootstrap. `.ci/nightly packaged` runs this script.
-#   systemd.sh PACKAGE.deb
-# HOST_IMAGE=NAME: uses that image for the hosts instead of building one.
+# with a real systemd. Needs root and Docker. `.ci/nightly packaged` runs this script.
+#   systemd.sh PACKAGE.deb HOST_IMAGE
+# host-image.sh builds the image.
 set -euo pipefail
 package=$(realpath "$1")
+image=$2
 guides=$(realpath "$(dirname "$0")/../../../crates/chisme-book/src/how-to")
 name=chisme-systemd-$$
 dir=$(mktemp -d)
@@ -15,7 +16,6 @@ clean_up() {
     [ "$status" -eq 0 ] || on one journalctl --no-pager --lines 60 --unit 'chisme*' --unit billing
     docker rm --force "$name-one" "$name-two"
     docker network rm "$name"
-    [ -n "${HOST_IMAGE:-}" ] || docker image rm "$name"
     rm -rf --one-file-system "$dir"
 }
 trap clean_up EXIT
@@ -59,18 +59,12 @@ sees() { [ "$(on two sh -c 'chisme services --json | jq -r ".[].service | .name,
 status_line() { on one systemctl show chisme --property StatusText; }
 has_booted() { on "$1" systemctl is-active --quiet multi-user.target 2>/dev/null; }
 
-build_image() {
-    debootstrap --variant=minbase --include=systemd-sysv,dbus,procps,sudo,curl,jq,python3,bind9-dnsutils \
-        "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$dir/root" >"$dir/log" || fail "$(tail "$dir/log")"
-    tar --create --directory "$dir/root" . | docker import - "$name"
-}
-
 start_host() {
     # systemd mounts its own, writable view of the container's cgroups.
     docker run --detach --name "$name-$1" --hostname "$1" --network "$name" --network-alias hosts.test \
         --cap-add SYS_ADMIN --cap-add SYS_PTRACE --security-opt apparmor=unconfined --cgroupns private \
         --tmpfs /run --tmpfs /run/lock --env container=docker --stop-signal SIGRTMIN+3 \
-        "${HOST_IMAGE:-$name}" sh -c 'umount --recursive /sys/fs/cgroup && mount --make-rshared / && exec /sbin/init'
+        "$image" sh -c 'umount --recursive /sys/fs/cgroup && mount --make-rshared / && exec /sbin/init'
     eventually has_booted "$1"
 }
 
@@ -82,7 +76,6 @@ install_package() {
 
 start_database() { on one systemd-run --quiet --uid nobody /opt/postgres infinity; }
 
-[ -n "${HOST_IMAGE:-}" ] || build_image
 docker network create --internal "$name"
 od -An -tx1 -N32 /dev/urandom | tr -d ' \n' >"$dir/cookie"
 for host in one two; do
@@ -138,6 +131,29 @@ on one systemctl enable --now billing
 eventually billing_answers
 expect prints 'only root can use' on one sudo -u billing chisme status
 expect prints 'Permission denied' on one sudo -u billing ls /run/chisme
+
+# The guide's deployment script runs here, with a stand-in for ssh.
+printf '#!/bin/sh\nhost=$1; shift; exec docker exec --interactive "%s-$host" "$@"\n' "$name" |
+    install -D /dev/stdin "$dir/bin/ssh"
+block '# deploy RELEASE' | install /dev/stdin "$dir/bin/deploy"
+deploy() { PATH=$dir/bin:$PATH "$dir/bin/deploy" "$@"; }
+on one cat /opt/billing/billing.py >"$dir/good.py"
+{ echo 'import time; time.sleep(5)'; cat "$dir/good.py"; } >"$dir/slow.py"
+sed 's/send_response(200)/send_response(500)/' "$dir/good.py" >"$dir/bad.py"
+write one /opt/billing/billing.py <"$dir/slow.py"
+on one systemctl restart billing
+expect prints running on one chisme instances billing
+expect prints 'one is done' deploy "$dir/slow.py" one </dev/null
+printf '[Service]\nTimeoutStartSec=5\n' | write one /run/systemd/system/billing.service.d/quick.conf
+on one systemctl daemon-reload
+output=$(deploy "$dir/bad.py" one two 2>&1 </dev/null || true)
+# The second host has no billing, so `tee` would complain if the script went on.
+[[ $output == *'because a timeout was exceeded'* && $output != *'is done'* && $output != *tee* ]] || fail "$output"
+on one sh -ec 'rm -r /run/systemd/system/billing.service.d; systemctl daemon-reload'
+expect prints 'one is done' deploy "$dir/good.py" one </dev/null
+eventually billing_answers
+echo "ok: a deployment waits for a slow start, stops at a bad release, and can be rolled back"
+
 on one systemctl stop billing
 expect prints 'the service billing is draining' on one journalctl --unit chisme
 expect not on one systemctl is-failed billing

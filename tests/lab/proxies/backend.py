@@ -16,6 +16,8 @@ class Handler(BaseHTTPRequestHandler):
         pass
 
 
+# All proxies connect at the same moment, and Python's default backlog of 5 would drop some of them.
+ThreadingHTTPServer.request_queue_size = 128
 server = ThreadingHTTPServer(("", 9002), Handler)
 server.daemon_threads = False
 signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=server.shutdown).start())

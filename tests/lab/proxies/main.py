@@ -3,16 +3,17 @@
 CHISME is the path of the agent binary.
 """
 
-import collections
 import contextlib
 import json
 import os
 import secrets
+import shlex
 import statistics
 import sys
 import threading
 import time
 import urllib.request
+from dataclasses import dataclass
 from pathlib import Path
 from signal import SIGKILL, SIGTERM
 
@@ -29,21 +30,26 @@ GUIDE = (HERE / "../../../crates/chisme-book/src/how-to/proxies.md").read_text()
 CHISME = Path(os.environ["CHISME"]).resolve()
 # This script and the proxies run on host 1. Host 5 has the Consul server.
 BACKENDS = [2, 3, 4]
-PROXY_PORTS = {"traefik": 8001, "haproxy": 8002, "traefik-consul": 8003, "haproxy-consul": 8004}
+PROXIES = ["traefik", "haproxy", "nginx", "old-nginx", "traefik-consul", "haproxy-consul"]
+PROXY_PORTS = {proxy: port for port, proxy in enumerate(PROXIES, start=8001)}
 REQUESTS_PER_SECOND = 25
 # How long proxies take to apply a change: HAProxy resolves once a second, and Traefik reloads at
 # most every two seconds.
 PROXY_DELAY = 2.5
+# The recipes try another backend after this many seconds. A client waits for all of Traefik's tries.
+CONNECT_TIMEOUT = 1
+CLIENT_TIMEOUT = 11
+# No request fails if an agent "is back within 5 s". This leaves half a second to start it.
+LONGEST_RESTART = 4.5
 TOKEN = secrets.token_hex(32)
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
-def get(url):
-    """Returns the body, or None if the request fails or takes more than 2 s."""
+def get(url, timeout=2):
+    """Returns the body, or None if the request fails or takes more than `timeout` seconds."""
+    request = urllib.request.Request(url, headers={"Host": "billing.example.com"})
     try:
-        with OPENER.open(
-            urllib.request.Request(url, headers={"Host": "localhost"}), timeout=2
-        ) as response:
+        with OPENER.open(request, timeout=timeout) as response:
             return response.read()
     except OSError:
         return None
@@ -64,16 +70,15 @@ def passing_backends(port):
     return {row["Node"]["Address"] for row in rows}
 
 
-TAGS = ["traefik.enable=true", "traefik.http.routers.billing.rule=PathPrefix(`/`)"]
+RUN_COMMAND = shlex.split(recipe("chisme run --service billing").replace("\\\n", ""))
+TAGS = [word for word in RUN_COMMAND if word.startswith("traefik.")]
 
 
 def start_backend(agent):
-    tags = [f"--tag={tag}" for tag in TAGS]
-    backend = agent.spawn(
-        "run", "--service=billing:9002", *tags, "--", sys.executable, HERE / "backend.py"
-    )
-    address = agent.host.address
-    wait_until(f"the backend on {address} passes", lambda: address in passing_backends(4780))
+    """Starts the guide's command, and waits as a rolling deployment does."""
+    arguments = RUN_COMMAND[1 : RUN_COMMAND.index("--")]
+    backend = agent.spawn(*arguments, "--", sys.executable, HERE / "backend.py")
+    agent.run("wait", "--service=billing", "--local")
     return backend
 
 
@@ -101,27 +106,36 @@ def start_consul(hosts):
 
 
 def start_proxies():
+    """Starts each proxy with its recipe. Only the ports differ from the guide's text."""
     for name, api in [("traefik", "4780"), ("traefik-consul", "8500")]:
-        settings = "global: {checkNewVersion: false}\n"
-        settings += f"entryPoints: {{web: {{address: ':{PROXY_PORTS[name]}'}}}}\n"
-        Path(f"{name}.yml").write_text(settings + recipe("providers:\n").replace("4780", api))
+        config = recipe("entryPoints:\n").replace(":80", f":{PROXY_PORTS[name]}")
+        config = "global: {checkNewVersion: false}\n" + config.replace("4780", api)
+        Path(f"{name}.yml").write_text(config)
         Child(["traefik", f"--configFile={name}.yml"], f"{name}.log")
     for name, dns, domain in [
         ("haproxy", "8600", "chisme.internal"),
         ("haproxy-consul", "8601", "consul"),
     ]:
-        defaults = (
-            "defaults\n mode http\n timeout connect 1s\n timeout client 5s\n timeout server 5s\n"
-        )
-        config = (
-            recipe("resolvers chisme\n").replace("8600", dns).replace("chisme.internal", domain)
-        )
-        Path(f"{name}.cfg").write_text(
-            defaults + config.replace(":80\n", f":{PROXY_PORTS[name]}\n")
-        )
+        config = recipe("defaults\n").replace(":80\n", f":{PROXY_PORTS[name]}\n")
+        config = config.replace("8600", dns).replace("chisme.internal", domain)
+        Path(f"{name}.cfg").write_text(config)
         Child(["haproxy", "-db", "-f", f"{name}.cfg"], f"{name}.log")
+    start_nginx("nginx", recipe("upstream billing {\n"))
+    start_nginx("old-nginx", recipe("server {\n    listen 80;\n    resolver"))
     for name, port in PROXY_PORTS.items():
         wait_until(f"{name} has a route", lambda: get(f"http://127.0.0.1:{port}/") is not None)
+
+
+def start_nginx(name, http_block):
+    folder = Path.cwd()
+    lines = ["user root root;", "daemon off;", f"pid {folder}/{name}.pid;", "error_log stderr;"]
+    lines += ["events {}", "http {", "access_log off;"]
+    for module in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]:
+        lines.append(f"{module}_temp_path {folder}/{name}-temp;")
+    lines += [http_block.replace("listen 80;", f"listen {PROXY_PORTS[name]};"), "}"]
+    config = folder / f"{name}.conf"
+    config.write_text("\n".join(lines))
+    Child(["nginx", "-e", "stderr", "-c", config], f"{name}.log")
 
 
 def start_prometheus():
@@ -161,37 +175,73 @@ def firing_alerts():
     )
 
 
+@dataclass(frozen=True)
+class Request:
+    proxy: str
+    # When the request was sent, on the monotonic clock.
+    sent: float
+    seconds: float
+    has_failed: bool
+
+
+@dataclass
+class Load:
+    """The requests that were sent during one outage."""
+
+    requests: list[Request]
+
+    def failed(self, proxy, sent_after=0.0):
+        own = [one for one in self.requests if one.proxy == proxy and one.sent > sent_after]
+        return sum(one.has_failed for one in own)
+
+    def affected(self, proxy):
+        """Counts the requests that have failed, or have waited for a connection timeout."""
+        own = [one for one in self.requests if one.proxy == proxy]
+        return sum(one.has_failed or one.seconds >= CONNECT_TIMEOUT for one in own)
+
+
 @contextlib.contextmanager
 def load(outage):
-    """Sends requests at a fixed rate, regardless of response times.
-
-    Yields a counter of failures per proxy, which is filled in when the block exits.
+    """Sends requests at a fixed rate, regardless of response times. Yields a `Load`, which is
+    complete when the block exits.
     """
-    failed, requests, done = [], [], threading.Event()
+    result, threads, done = Load([]), [], threading.Event()
 
     def request(proxy):
-        if get(f"http://127.0.0.1:{PROXY_PORTS[proxy]}/") is None:
-            failed.append(proxy)
+        sent = time.monotonic()
+        has_failed = get(f"http://127.0.0.1:{PROXY_PORTS[proxy]}/", CLIENT_TIMEOUT) is None
+        result.requests.append(Request(proxy, sent, time.monotonic() - sent, has_failed))
 
     def send():
         due = time.monotonic()
         while not done.wait(due - time.monotonic()):
             due += 1 / REQUESTS_PER_SECOND
             for proxy in PROXY_PORTS:
-                requests.append(threading.Thread(target=request, args=[proxy]))
-                requests[-1].start()
+                threads.append(threading.Thread(target=request, args=[proxy]))
+                threads[-1].start()
 
     sender = threading.Thread(target=send, daemon=True)
     sender.start()
-    counts = collections.Counter()
-    yield counts
+    yield result
     done.set()
     sender.join()
-    for thread in requests:
+    for thread in threads:
         thread.join()
-    counts.update(failed)
-    figures = ", ".join(f"{proxy} {counts[proxy]}" for proxy in PROXY_PORTS)
-    print(f"{outage}: failed of {len(requests) // len(PROXY_PORTS)} requests: {figures}")
+    figures = [f"{proxy} {result.failed(proxy)} ({result.affected(proxy)})" for proxy in PROXY_PORTS]
+    total = len(threads) // len(PROXY_PORTS)
+    print(f"{outage}: failed (or delayed) of {total} requests: {', '.join(figures)}")
+
+
+def restart_agents(agents):
+    """Restarts the agents at once, first gracefully and then after a crash."""
+    for signal in [SIGTERM, SIGKILL]:
+        for agent in agents:
+            agent.process.send_signal(signal)
+        time.sleep(LONGEST_RESTART)
+        for agent in agents:
+            agent.process.wait()
+            start_agent(agent)
+        time.sleep(8)
 
 
 def until_all_backends_are_back():
@@ -236,20 +286,18 @@ def run_in_sandbox():
     start_proxies()
     start_prometheus()
     use_consul_client()
+    until_all_backends_are_back()
 
-    with load("rolling restart (Consul is not told)") as rolling:
+    with load("rolling deployment (Consul is not told)") as rolling:
         for host in BACKENDS:
             backends[host].terminate()
             backends[host].wait()
             backends[host] = start_backend(agents[host])
         time.sleep(8)
-    with load("the agent of the proxies restarts") as restart:
-        for signal in [SIGTERM, SIGKILL]:
-            agents[1].process.send_signal(signal)
-            agents[1].process.wait()
-            time.sleep(3)
-            start_agent(agents[1])
-            time.sleep(8)
+    with load("the agents of all backends restart") as backend_restart:
+        restart_agents([agents[host] for host in BACKENDS])
+    with load("the agent of the proxies restarts") as own_restart:
+        restart_agents([agents[1]])
     with load("the agent of the proxies is cut off for 30 s") as cut_off:
         LOCAL.set_rules(["th dport 4747 drop", "th sport 4747 drop"])
         time.sleep(30)
@@ -262,16 +310,18 @@ def run_in_sandbox():
         time.sleep(20)
     hosts[3].set_rules([])
     until_all_backends_are_back()
+    # The load during each death, and the moment from which the host was unreachable.
     deaths = []
     for host in [*BACKENDS, *BACKENDS]:
         with load(f"host {host} is partitioned") as partitioned:
             hosts[host].partition()
+            deaths.append((partitioned, time.monotonic()))
             time.sleep(12)
-        deaths.append(partitioned)
         hosts[host].heal()
         until_all_backends_are_back()
     with load("a host is powered off") as crash:
         hosts[4].power_off()
+        deaths.append((crash, time.monotonic()))
         time.sleep(40)
     alerts = firing_alerts()
     print("firing alerts:", alerts)
@@ -279,17 +329,21 @@ def run_in_sandbox():
     assert alerts == [("consul_sd", "10.0.0.4:9002"), ("http_sd", "10.0.0.4:9002")], (
         "the alert must name the crashed host"
     )
+    for proxy in ["traefik", "haproxy", "nginx", "old-nginx"]:
+        for outage in [rolling, backend_restart, cut_off]:
+            assert outage.failed(proxy) == 0, f"requests failed through {proxy}"
+        # The guide states this limit of the old recipe.
+        if proxy != "old-nginx":
+            assert own_restart.failed(proxy) == 0, f"{proxy} has lost its backends with its agent"
+        assert unreachable.affected(proxy) == 0, f"{proxy} has used an unreachable backend"
+        # The backends close each connection after one request, so a later request needs a new one.
+        lost = sum(death.failed(proxy, sent_after=moment) for death, moment in deaths)
+        assert lost == 0, f"{proxy} has lost {lost} requests that were sent after a host died"
+        median = statistics.median(death.affected(proxy) for death, _ in deaths)
+        print(f"a host dies: {proxy} delays {median} requests (median)")
     for proxy in ["traefik", "haproxy"]:
-        assert rolling[proxy] + restart[proxy] + cut_off[proxy] == 0, (
-            f"requests failed through {proxy}"
-        )
-        assert unreachable[proxy] == 0, f"{proxy} has used an unreachable backend"
-        # Use the median, because each count depends on when the dead host's next probe was due.
-        median = statistics.median(counts[proxy] for counts in [*deaths, crash])
-        print(f"a host dies: {proxy} loses {median} requests (median)")
-        assert median <= 20, f"too many requests failed through {proxy}"
-        assert crash[proxy] < crash[f"{proxy}-consul"], (
-            f"Consul lost no more requests through {proxy}"
+        assert crash.affected(proxy) < crash.affected(f"{proxy}-consul"), (
+            f"Consul has delayed no more requests through {proxy}"
         )
 
 

@@ -2,8 +2,9 @@
 //! address.
 
 use std::collections::BTreeMap;
+use std::net::{Ipv6Addr, SocketAddr};
 
-use chisme_proto::Instant;
+use chisme_proto::{Instant, RESTART_GRACE, Record, Service, mark_as_outliving};
 use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::Scenario;
 use chisme_sim::{SimCluster, few_seeds, millis, run, secs};
@@ -240,4 +241,60 @@ fn member_behind_a_nat_is_answered_although_it_rarely_asks() {
     for seed in few_seeds(10, 50) {
         assert_eq!(run(&scenario, &BTreeMap::new(), seed).verdict, Verdict::Passed, "seed {seed}");
     }
+}
+
+/// Starts `nodes` dual-stack nodes. The seed `n0` is like an agent: its service outlives it.
+fn with_an_agent_as_seed(nodes: u16, seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::new(seed);
+    let labels: Vec<String> = (0..nodes).map(|number| format!("n{number}")).collect();
+    for (label, number) in labels.iter().zip(1..) {
+        let ipv6 = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, number);
+        cluster.setup(label).addresses.push(SocketAddr::from((ipv6, 4747)));
+    }
+    let service = mark_as_outliving(Service::new("web", 80));
+    cluster.setup("n0").config.record = Record::default().with_service(service);
+    cluster.set_seed_nodes(&["n0"]);
+    for label in &labels {
+        cluster.start(label);
+    }
+    cluster.expect_complete_within(secs(10));
+    cluster.run_for(secs(10) + millis(seed * 83 % 1_000));
+    cluster
+}
+
+fn is_agent_up(cluster: &SimCluster) -> bool {
+    cluster.member("n1", "n0").is_some_and(|agent| agent.state.is_up())
+}
+
+#[test]
+fn restarted_agent_is_found_among_the_dead() {
+    for seed in few_seeds(10, 100) {
+        let mut cluster = with_an_agent_as_seed(9, seed);
+        for number in 3..9 {
+            cluster.kill(&format!("n{number}"));
+        }
+        cluster.run_for(secs(1));
+        cluster.leave("n0");
+        cluster.run_for(secs(5));
+        assert!(!is_agent_up(&cluster));
+        cluster.start("n0");
+        assert!(cluster.run_until(RESTART_GRACE - secs(5), is_agent_up), "seed {seed}");
+    }
+}
+
+#[test]
+fn restarted_agent_keeps_the_addresses_of_both_families() {
+    let mut cluster = with_an_agent_as_seed(3, 1);
+    let families = |cluster: &SimCluster| {
+        let agent = cluster.member("n1", "n0").expect("the member is listed");
+        agent.endpoints.iter().count()
+    };
+    cluster.kill("n0");
+    cluster.run_for(secs(2));
+    cluster.start("n0");
+    for _ in 0..3_000 {
+        cluster.run_for(millis(1));
+        assert_eq!(families(&cluster), 2);
+    }
+    assert!(is_agent_up(&cluster));
 }

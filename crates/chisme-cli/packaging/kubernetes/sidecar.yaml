@@ -24,8 +24,13 @@ data:
     name = "billing"
     port = 9002
     check = { target = "http://127.0.0.1:9002/healthz" }
-    # The route for traefik.yaml.
-    tags = ["traefik.enable=true", "traefik.http.routers.billing.rule=Host(`billing.example.com`)"]
+    # The route for traefik.yaml, which retries connections that fail.
+    tags = [
+      "traefik.enable=true",
+      "traefik.http.routers.billing.rule=Host(`billing.example.com`)",
+      "traefik.http.routers.billing.middlewares=billing-retry",
+      "traefik.http.middlewares.billing-retry.retry.attempts=10",
+    ]
 ---
 apiVersion: apps/v1
 kind: Deployment

@@ -69,6 +69,7 @@ spec:
             - --providers.consulcatalog.endpoint.address=127.0.0.1:4780
             - --providers.consulcatalog.exposedbydefault=false
             - --providers.consulcatalog.watch=true
+            - --serverstransport.forwardingtimeouts.dialtimeout=1s
             - --ping=true
           ports: [{ name: web, protocol: TCP, containerPort: 8000 }]
           readinessProbe: { httpGet: { path: /ping, port: 8080 }, periodSeconds: 2 }

@@ -25,6 +25,7 @@ use self::catalog::answers::Answers;
 use self::catalog::versions::Versions;
 use self::catalog::{Catalog, Retention};
 use self::cookies::origins::Origins;
+use self::desired::state::Departure;
 use self::registry::handle::Registry;
 use self::reload::handle::ReloadHandle;
 use self::status::metrics::Metrics;
@@ -117,8 +118,8 @@ impl AgentState {
     }
 
     /// Leaves the cluster gracefully. From now on, changes to tags and services are refused.
-    pub(crate) async fn leave(&self) {
-        self.registry.leave().await;
+    pub(crate) async fn leave(&self, departure: Departure) {
+        self.registry.leave(departure).await;
         self.candidacies.close_and_leave().await;
     }
 }

@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use super::formats::as_text;
 use super::health_check::CheckPlan;
 
+/// The service metadata key under which a check's failure reason is published.
+pub(crate) const FAILURE_KEY: &str = "check";
+
 /// A service to register: the body of `PUT /v1/services/{name}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -127,7 +130,7 @@ pub(crate) mod as_spec {
     }
 }
 
-/// The query parameters of write requests to `/v1/services/{name}`.
+/// The query parameters of requests to `/v1/services/{name}`.
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(crate) struct Holder {
@@ -135,6 +138,15 @@ pub(crate) struct Holder {
     /// service. While one holder keeps the service registered, other holders cannot drain or
     /// deregister it. Requests without a holder are exempt from this rule.
     pub(crate) holder: Option<String>,
+}
+
+/// The response of `GET /v1/services/{name}`.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct ServiceHealth {
+    /// One sentence for each of the service's checks that fails, or has not passed yet. Maintenance
+    /// and the node's checks do not count.
+    pub(crate) failing_checks: Vec<String>,
 }
 
 /// The body of `PATCH /v1/services/{name}`.

@@ -8,7 +8,8 @@ use chisme_proto::LeaseTime;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::connection::{AGENT_STOPPED, UpgradedStream, find_agent};
+use super::connection::{AGENT_STOPPED, Client, UpgradedStream, find_agent};
+use super::startup::{POLL_INTERVAL, Startup};
 use super::stdio::notice;
 use crate::api::json_lines::JsonLines;
 use crate::api::leaders::{Action, CandidacyRequest, Role};
@@ -29,6 +30,8 @@ pub(super) struct Candidacy<'a> {
     connection: Option<Connection>,
     /// The uptime at which the last action was sent.
     sent: Duration,
+    /// Handed to [`report_startup`] with the first connection.
+    startup: Option<Startup>,
 }
 
 struct Connection {
@@ -72,6 +75,7 @@ impl<'a> Candidacy<'a> {
             target: target.clone(),
             connection: None,
             sent: Duration::ZERO,
+            startup: Some(Startup::new()),
         }
     }
 
@@ -99,6 +103,9 @@ impl<'a> Candidacy<'a> {
                 }
                 Ok(_) => {}
                 Err(error) => status = format!("cannot become a candidate for {job}: {error:#}"),
+            }
+            if let Some(startup) = &mut self.startup {
+                startup.wait_for(status.clone());
             }
             if status != printed {
                 notice(&status);
@@ -201,7 +208,23 @@ impl<'a> Candidacy<'a> {
         let lines = JsonLines::new(agent.candidacy(self.job, &self.request).await?);
         let mut connection = Connection { lines, unanswered: 1 };
         connection.last_answer().await?;
+        if let Some(startup) = self.startup.take() {
+            tokio::spawn(report_startup(startup, agent, self.job.to_owned()));
+        }
         Ok(connection)
+    }
+}
+
+/// Reports readiness to systemd once the candidate can vote. A rolling restart may then stop the
+/// next candidate without costing the job its majority. Leading is not enough, because a new
+/// candidate can win with the votes of the others.
+async fn report_startup(mut startup: Startup, agent: Client, job: String) {
+    while startup.is_pending() {
+        match agent.candidate_readiness(&job).await {
+            Ok(_) => startup.finish(),
+            Err(error) => startup.wait_for(error.to_string()),
+        }
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -19,7 +19,7 @@ use tokio::net::UnixStream;
 use tokio::time::{Instant, timeout_at};
 
 use crate::api::events::EventLine;
-use crate::api::status::Problem;
+use crate::api::status::{Problem, Readiness};
 use crate::config::flags::Target;
 use crate::runtime_dir::directory::RuntimeDir;
 
@@ -168,10 +168,7 @@ impl Client {
         }
         let status = response.status();
         let bytes = collect(response.into_body()).await?;
-        let why = match serde_json::from_slice::<Problem>(&bytes) {
-            Ok(problem) => problem.error,
-            Err(_) => format!("the agent answered {status}"),
-        };
+        let why = explanation(&bytes).unwrap_or_else(|| format!("the agent answered {status}"));
         Err(match status {
             StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => ClientError::Invalid(why),
             StatusCode::NOT_FOUND => ClientError::NotFound(why),
@@ -188,6 +185,14 @@ impl From<hyper::Error> for ClientError {
         }
         Self::Disconnected(error)
     }
+}
+
+/// Reads the reason from the body of an error response.
+fn explanation(body: &[u8]) -> Option<String> {
+    if let Ok(problem) = serde_json::from_slice::<Problem>(body) {
+        return Some(problem.error);
+    }
+    Some(serde_json::from_slice::<Readiness>(body).ok()?.reason)
 }
 
 async fn collect(body: Incoming) -> Result<Bytes, ClientError> {

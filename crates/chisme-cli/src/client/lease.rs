@@ -11,6 +11,7 @@ use chisme_terminal::UsageError;
 use tokio::time::{sleep, timeout};
 
 use super::connection::{Client, ClientError, exit_status, find_agent};
+use super::startup::{POLL_INTERVAL, Startup};
 use super::stdio::notice;
 use crate::api::services::{ServiceSpec, StatusChange};
 use crate::config::flags::Target;
@@ -70,6 +71,24 @@ impl<'a> Registration<'a> {
                 printed_problem = problem;
             }
             sleep(RENEW_INTERVAL).await;
+        }
+    }
+
+    /// Reports readiness to systemd once this registration's checks pass. Run it beside
+    /// [`keep`](Self::keep).
+    pub(super) async fn report_startup(&self) {
+        let mut startup = Startup::new();
+        while startup.is_pending() {
+            sleep(POLL_INTERVAL).await;
+            let Some(agent) = self.agent() else {
+                startup.wait_for("no agent is running".to_owned());
+                continue;
+            };
+            match agent.service_health(self.name, &self.holder).await {
+                Ok(health) if health.failing_checks.is_empty() => startup.finish(),
+                Ok(health) => startup.wait_for(health.failing_checks.join("; ")),
+                Err(error) => startup.wait_for(error.to_string()),
+            }
         }
     }
 

@@ -1,8 +1,8 @@
 //! The API client, and the commands that query or control a running agent.
 //!
 //! `connection` speaks HTTP over the control socket, and `requests` has a method for each
-//! operation. `lease` and `candidacy` renew leases while a command runs. The other modules handle
-//! output.
+//! operation. `lease` and `candidacy` renew leases while a command runs, and `startup` reports to
+//! systemd. The other modules handle output.
 
 mod candidacy;
 pub(crate) mod colours;
@@ -10,5 +10,6 @@ pub(crate) mod commands;
 pub(crate) mod connection;
 mod lease;
 mod requests;
+mod startup;
 mod stdio;
 mod tables;

@@ -18,8 +18,8 @@ use crate::api::members::{
 };
 use crate::api::messages::PublishRequest;
 use crate::api::reload::Reloaded;
-use crate::api::services::{ServiceSpec, StatusChange, TagChanges};
-use crate::api::status::StatusReport;
+use crate::api::services::{ServiceHealth, ServiceSpec, StatusChange, TagChanges};
+use crate::api::status::{Readiness, StatusReport};
 
 /// The characters to percent-encode: everything except `/`, which names may contain, and the
 /// unreserved characters of RFC 3986.
@@ -56,6 +56,15 @@ impl Client {
         self.call(Method::PUT, &service_path(name, Some(holder)), spec).await
     }
 
+    /// Returns the health of `holder`'s registration of a local service.
+    pub(crate) async fn service_health(
+        &self,
+        name: &str,
+        holder: &str,
+    ) -> Result<ServiceHealth, ClientError> {
+        self.call(Method::GET, &service_path(name, Some(holder)), &()).await
+    }
+
     /// Changes the status of a local service.
     pub(crate) async fn set_status(
         &self,
@@ -78,6 +87,11 @@ impl Client {
     /// Returns the jobs that have candidates.
     pub(crate) async fn jobs(&self) -> Result<Vec<Job>, ClientError> {
         self.call(Method::GET, "/v1/leaders", &()).await
+    }
+
+    /// Fails with the reason, unless the agent is ready and its candidate for `job` can vote.
+    pub(crate) async fn candidate_readiness(&self, job: &str) -> Result<Readiness, ClientError> {
+        self.call(Method::GET, &format!("/ready?candidate={}", escape(job)), &()).await
     }
 
     /// Opens the connection of a candidacy.

@@ -97,7 +97,7 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
             node += " (suspected, busy)";
         } else if member.state == MemberState::Suspect {
             node += " (suspected)";
-        } else if member.state == MemberState::Down {
+        } else if !member.state.is_up() {
             node += if service.status().accepts_requests() { " (last known)" } else { " (down)" };
         } else if member.is_in_doubt() {
             node += &format!(" ({})", member.reachability);

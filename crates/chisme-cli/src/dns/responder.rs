@@ -96,7 +96,14 @@ impl Responder {
         };
         let mut answer = self.zone.answer(directory.as_ref(), &query, limit, &mut resolve);
         if !is_complete && answer.zone_at.is_some() && answer.records.is_empty() {
-            answer = Answer::servfail();
+            // Resolvers ask for both address families, and some fail if either query does. So a
+            // name with an address of one family gets an empty answer for the other.
+            let has_address = directory.as_ref().is_some_and(|directory| {
+                !self.zone.addresses_of(directory, &query.name, limit, &mut resolve).is_empty()
+            });
+            if !has_address {
+                answer = Answer::servfail();
+            }
         }
         if answer.code == ResponseCode::NXDomain && snapshot.as_deref().is_some_and(lacks_records) {
             answer = Answer::servfail();

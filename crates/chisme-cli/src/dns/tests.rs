@@ -300,6 +300,29 @@ fn truncated_srv_response_has_the_address_of_each_target() {
 }
 
 #[test]
+fn incomplete_listing_answers_only_for_names_that_have_an_address() {
+    let snapshot = Arc::new(snapshot(cluster().into_iter().take(1).collect()));
+    let view = move || {
+        Some(Listing { snapshot: Arc::clone(&snapshot), is_complete: false, expires_in: None })
+    };
+    let refusals = Arc::new(Refusals::new());
+    let responder = Responder::new(&Domain::default(), "dc1", Duration::ZERO, refusals, view);
+    for (name, kind, expected) in [
+        (BILLING, RecordType::A, (ResponseCode::NoError, 1)),
+        (BILLING, RecordType::AAAA, (ResponseCode::NoError, 0)),
+        ("mail.service.chisme.internal.", RecordType::A, (ResponseCode::ServFail, 0)),
+        ("primary.billing.service.chisme.internal.", RecordType::A, (ResponseCode::ServFail, 0)),
+    ] {
+        let answer = resolve(&responder, name, kind, Transport::Udp, None);
+        assert_eq!(
+            (answer.metadata.response_code, answer.answers.len()),
+            expected,
+            "{name} {kind}"
+        );
+    }
+}
+
+#[test]
 fn negative_response_for_a_name_of_many_labels_stays_within_512_bytes() {
     let domain = Domain::parse(&format!("{0}.{0}", "d".repeat(49))).expect("a domain");
     let snapshot = Arc::new(Snapshot::new(crowd(1).remove(0), []));

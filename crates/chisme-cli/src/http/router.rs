@@ -71,7 +71,10 @@ fn routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {
         ("/v1/services", get(services::services)),
         (
             "/v1/services/{*name}",
-            put(services::register).patch(services::set_status).delete(services::deregister),
+            get(services::health)
+                .put(services::register)
+                .patch(services::set_status)
+                .delete(services::deregister),
         ),
         ("/v1/instances/{*name}", get(services::instances)),
         ("/v1/leaders", get(leaders::jobs)),

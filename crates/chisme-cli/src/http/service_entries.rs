@@ -19,6 +19,7 @@ pub(super) enum Exclusion {
     NoWeight,
     Suspected,
     Down,
+    Left,
     Unreachable,
 }
 
@@ -28,6 +29,7 @@ impl Exclusion {
             Self::NoWeight => "its weight is 0",
             Self::Suspected => "its member is suspected",
             Self::Down => "its member is down",
+            Self::Left => "its agent has left, and may be restarting",
             Self::Unreachable => "its member is unreachable from this agent",
         }
     }
@@ -88,6 +90,8 @@ fn exclusion(Instance { member, service, .. }: &Instance) -> Option<Exclusion> {
         Some(Exclusion::Suspected)
     } else if member.state == MemberState::Down {
         Some(Exclusion::Down)
+    } else if member.state == MemberState::Left {
+        Some(Exclusion::Left)
     } else {
         Some(Exclusion::Unreachable)
     }

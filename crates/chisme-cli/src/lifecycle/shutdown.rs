@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use chisme::{NodeName, StopReason};
 
 use crate::agent::AgentState;
+use crate::agent::desired::state::Departure;
 use crate::agent::reload;
 use crate::agent::reload::handle::ReloadRequests;
 use crate::process::signals::{SignalRequest, Signals};
@@ -72,13 +73,14 @@ pub(super) async fn until_stopped(
             (SignalRequest::Reload, _) => _ = reloader.reload(state).await,
             (SignalRequest::TerminalClosed, None) => {
                 leaving_since = Some(Instant::now());
-                leave(state, "the terminal was closed");
+                leave(state, Departure::MayReturn, "the terminal was closed");
             }
             // Ignore a repeated hangup, since both the shell and the kernel send SIGHUP.
             (SignalRequest::TerminalClosed, Some(_)) => {}
             (SignalRequest::Leave { signal, .. }, None) => {
                 leaving_since = Some(Instant::now());
-                leave(state, &format!("{signal} (send it again to stop immediately)"));
+                let why = format!("{signal} (send it again to stop immediately)");
+                leave(state, Departure::MayReturn, &why);
             }
             (SignalRequest::Leave { .. }, Some(since))
                 if since.elapsed() < REPEATED_SIGNAL_WINDOW => {}
@@ -96,15 +98,17 @@ pub(super) fn leave_when_stdin_closes(state: Arc<AgentState>) -> io::Result<()> 
     // Use a plain thread because a `spawn_blocking` read of stdin would block runtime shutdown.
     std::thread::Builder::new().name("stdin".to_owned()).spawn(move || {
         _ = io::copy(&mut io::stdin(), &mut io::sink());
-        runtime.spawn(async move { leave(&state, "standard input was closed") });
+        // The program that owns this agent has exited, and its services with it.
+        runtime
+            .spawn(async move { leave(&state, Departure::ForGood, "standard input was closed") });
     })?;
     Ok(())
 }
 
 /// Starts a graceful leave. The node stops once the leave completes.
-fn leave(state: &Arc<AgentState>, why: &str) {
+fn leave(state: &Arc<AgentState>, departure: Departure, why: &str) {
     systemd::report_leave();
     tracing::info!("leaving the cluster: {why}");
     let state = Arc::clone(state);
-    tokio::spawn(async move { state.leave().await });
+    tokio::spawn(async move { state.leave(departure).await });
 }

@@ -145,7 +145,8 @@ pub struct Connectivity {
     pub state_since: Instant,
     /// Whether this node was refused or lost its name, and has not been admitted since.
     pub is_refused: bool,
-    /// Whether the node is ready, but has not met the peers that it had before its restart.
+    /// Whether the node has no obstacle except that it has not synced with the peers that it had
+    /// before its restart. It is ready only once it has given up on them.
     pub misses_former_peers: bool,
     /// Why the node is joining or stopped. None in every other state.
     pub not_ready: Option<NotReady>,

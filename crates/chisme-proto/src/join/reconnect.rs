@@ -18,7 +18,7 @@ use crate::context::{Action, Carrier, Context, Timer};
 use crate::membership::{Entry, Peer, RESTART_WINDOW, StatusChange};
 use crate::types::Id;
 use crate::wire::{Body, Introduction, Nonce, Redial};
-use crate::{Endpoints, Instant, MemberState, NodeState, Session, Usage};
+use crate::{Endpoints, Instant, MemberState, NodeState, RESTART_GRACE, Session, Usage};
 
 /// The interval between random redials, and the shortest interval of the sweep. The sweep then adds
 /// at most 40 % to a node's idle traffic.
@@ -29,6 +29,9 @@ const RECENT_FAILURE: Duration = Duration::from_secs(70);
 
 /// The expected number of nodes in the cluster that send a random redial in each interval.
 const REDIALS_PER_CLUSTER: u32 = 3;
+
+/// The most members that may be restarting to redial along with a random one.
+const MAX_RESTART_REDIALS: usize = 8;
 
 /// The shortest duration of a sweep.
 const MIN_SWEEP_TIME: Duration = Duration::from_secs(10);
@@ -88,11 +91,26 @@ impl Reconnect {
         if cx.rng.random_range(0..nodes) >= REDIALS_PER_CLUSTER {
             return;
         }
+        self.redial_restarting(&recent, member.id(), cx);
         let targets = targets_of(member, cx);
         let Some((usual, alternatives)) = targets.split_first() else { return };
         self.redial(usual.addr, usual.by, cx);
         if let Some(alternative) = alternatives.choose(cx.rng) {
             self.redial(alternative.addr, alternative.by, cx);
+        }
+    }
+
+    /// Redials the `recent` members whose services are offered only until [`RESTART_GRACE`] ends,
+    /// other than `chosen`. Without this, a restarted seed competes with the dead for the random
+    /// redials, and its services vanish for up to 10 s (`restarted_agent_is_found_among_the_dead`).
+    fn redial_restarting(&mut self, recent: &[&Entry], chosen: Id, cx: &mut Context<'_>) {
+        let mut restarting = recent.to_vec();
+        restarting.retain(|one| one.id() != chosen && is_expected_back(one, cx.now));
+        restarting.shuffle(cx.rng);
+        for member in restarting.into_iter().take(MAX_RESTART_REDIALS) {
+            if let Some(usual) = targets_of(member, cx).first() {
+                self.redial(usual.addr, usual.by, cx);
+            }
         }
     }
 
@@ -188,6 +206,10 @@ fn is_recent(missing: &Entry, now: Instant) -> bool {
         return now - missing.since < RECENT_FAILURE;
     }
     missing.was_listed() && missing.has_left_within(RESTART_WINDOW, now)
+}
+
+fn is_expected_back(missing: &Entry, now: Instant) -> bool {
+    now - missing.since < RESTART_GRACE && missing.has_outliving_services()
 }
 
 fn budget_factor(cx: &Context<'_>) -> u32 {

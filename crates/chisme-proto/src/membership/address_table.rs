@@ -48,6 +48,13 @@ impl AddressTable {
         }
     }
 
+    /// Returns a copy with only the `advertised` addresses that work.
+    pub(super) fn working_part(&self, advertised: &Endpoints) -> Self {
+        let mut rows = self.rows.clone();
+        rows.retain(|row| row.failed.is_none() && advertised.contains(row.addr));
+        Self { rows }
+    }
+
     pub(crate) const fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }

@@ -8,7 +8,7 @@ use super::AddressTable;
 use super::addresses::{AddressSet, Addresses};
 use crate::types::{ESTABLISHED_AFTER, Flags, Id, Index, NameHash, PackedFlags, ShortId, Status};
 use crate::wire::{Origin, Published, Update};
-use crate::{Endpoints, Instant, MemberState, NodeName, Reachability, Session};
+use crate::{Endpoints, Instant, MemberState, NodeName, Reachability, Session, outlives_node};
 
 /// Whether a member's stored endpoints belong to its current incarnation. A member increments its
 /// incarnation when it moves, and the new incarnation may arrive before the new endpoints do.
@@ -117,11 +117,17 @@ impl Entry {
 
     /// Resets the per-process state after the member restarts.
     fn forget_process(&mut self) {
+        let endpoints = self.endpoints();
+        let mut addresses = AddressSet { endpoints, ..AddressSet::default() };
+        // These services still run where they did. With an empty table, the first answer of the
+        // new process would withdraw them from the other IP family until that is tested again.
+        if self.has_outliving_services() {
+            addresses.table = self.address_table().working_part(&endpoints);
+        }
+        self.addresses = addresses.into();
         self.has_answered = false;
         self.record = None;
         self.record_state = RecordState::Known;
-        let endpoints = self.endpoints();
-        self.addresses = AddressSet { endpoints, ..AddressSet::default() }.into();
     }
 
     /// Applies the flags of a member that is new or has just come up.
@@ -267,6 +273,11 @@ impl Entry {
 
     pub(crate) fn has_services(&self) -> bool {
         self.record.as_ref().is_some_and(|known| !known.record.services.is_empty())
+    }
+
+    /// Returns whether the member has services that keep running while it restarts.
+    pub(crate) fn has_outliving_services(&self) -> bool {
+        self.record.as_ref().is_some_and(|known| known.record.services.values().any(outlives_node))
     }
 
     /// Returns whether the member may be at more than one address.

@@ -117,6 +117,9 @@ pub(crate) struct Readiness {
     /// Whether this node has started the cluster. A misconfigured seed that appears later must not
     /// make such a node unready.
     is_founder: bool,
+    /// Whether this node has reached `NotReady::FormerPeers` without `require_seeds`, and has not
+    /// joined since.
+    has_waited_for_peers: bool,
     refusal: Option<LastRefusal>,
     rejection: Option<Rejection>,
 }
@@ -147,6 +150,7 @@ impl Readiness {
             started: now,
             lookup: Lookup::Unanswered,
             is_founder: false,
+            has_waited_for_peers: false,
             refusal: None,
             rejection: None,
         }
@@ -163,6 +167,11 @@ impl Readiness {
         self.state = next;
         if facts.config.require_seeds && matches!(next, State::First | State::MissingPeers) {
             self.is_founder = true;
+        }
+        if next == State::Joined {
+            self.has_waited_for_peers = false;
+        } else if !facts.config.require_seeds && self.not_ready() == Some(NotReady::FormerPeers) {
+            self.has_waited_for_peers = true;
         }
     }
 
@@ -397,9 +406,17 @@ impl Readiness {
         )
     }
 
-    /// Returns whether the node is ready only because it has given up on its former peers.
-    pub(crate) const fn misses_former_peers(&self) -> bool {
-        matches!(self.state, State::MissingPeers | State::Stranded(None))
+    /// Returns whether the node lacks only what the peers from before its restart know. It either
+    /// still waits for them, or is ready because it has given up on them.
+    pub(crate) const fn misses_former_peers(&self, config: &Config) -> bool {
+        match self.not_ready() {
+            None => matches!(self.state, State::MissingPeers | State::Stranded(None)),
+            Some(NotReady::Refused | NotReady::SeedIgnoresNode(_) | NotReady::Stopped) => false,
+            // The name server may have failed together with the peers.
+            Some(NotReady::SeedsUnresolved) => config.had_peers && !config.require_seeds,
+            // A peer that returns leads through other states, in which the node knows no less.
+            Some(_) => self.has_waited_for_peers,
+        }
     }
 
     /// Returns whether the node is joining, and a refusal or the loss of its name still counts.

@@ -22,7 +22,7 @@ impl Node {
             state,
             state_since: self.local.state_since,
             is_refused: self.local.readiness.is_refused(),
-            misses_former_peers: self.local.readiness.misses_former_peers(),
+            misses_former_peers: self.local.readiness.misses_former_peers(&self.config),
             not_ready,
         }
     }

@@ -108,6 +108,9 @@ impl fmt::Display for Change {
                 (Some(old), Some(new)) if old.status != new.status => {
                     write!(f, "service {id}: {} -> {}", old.status, new.status)
                 }
+                (Some(old), Some(new)) if old.outlives_node && !new.outlives_node => {
+                    write!(f, "service {id} will be withdrawn with its agent")
+                }
                 (Some(_), Some(_)) => write!(f, "service {id} changed"),
             },
             Self::Addresses => f.write_str("addresses changed"),

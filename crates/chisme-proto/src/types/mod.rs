@@ -46,7 +46,10 @@ pub use record_limits::{
     MAX_KEY_BYTES, MAX_RECORD_BYTES, MAX_SERVICE_NAME_BYTES, MAX_SERVICE_VERSION_BYTES, RecordError,
 };
 pub(crate) use record_limits::{MAX_PUBLISHED_BYTES, check_service_name};
-pub use service::{Service, ServiceStatus, Services, has_loopback_address};
+pub use service::{
+    RESTART_GRACE, Service, ServiceStatus, Services, has_loopback_address, mark_as_outliving,
+    outlives_node,
+};
 pub use status::MemberState;
 pub(crate) use status::{Incarnation, LAST_INCARNATION, Status};
 pub use tags::{Tags, TagsIter};

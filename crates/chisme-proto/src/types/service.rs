@@ -2,6 +2,7 @@
 
 use std::ops::Index;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::record_limits::{check_address, check_keys, check_length, check_text};
 use super::{
@@ -30,6 +31,8 @@ pub struct Service {
     pub(crate) status: ServiceStatus,
     pub(crate) weight: u16,
     pub(crate) metadata: Tags,
+    /// See [`outlives_node`].
+    pub(crate) outlives_node: bool,
 }
 
 impl Service {
@@ -47,6 +50,7 @@ impl Service {
             status: ServiceStatus::Running,
             weight: 1,
             metadata: Tags::default(),
+            outlives_node: false,
         }
     }
 
@@ -208,6 +212,23 @@ pub fn has_loopback_address(service: &Service) -> bool {
     let name = service.address.trim_end_matches('.').to_ascii_lowercase();
     let aliases = ["localhost", "localhost.localdomain", "ip6-localhost", "ip6-loopback"];
     aliases.contains(&name.as_str()) || name.ends_with(".localhost")
+}
+
+/// How long a node that has left or exited is expected back, if it has services that
+/// [outlive it](outlives_node). It has 5 s to restart. The rest is for finding it again: if it was
+/// its own seed, it must wait for a redial.
+pub const RESTART_GRACE: Duration = Duration::from_secs(7);
+
+/// Returns whether the service keeps running while its node restarts, because it is another process
+/// than the node. Only an agent publishes such services.
+pub const fn outlives_node(service: &Service) -> bool {
+    service.outlives_node
+}
+
+/// Marks a service as one that [outlives its node](outlives_node).
+pub const fn mark_as_outliving(mut service: Service) -> Service {
+    service.outlives_node = true;
+    service
 }
 
 numbered! {

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use bincode::{BorrowDecode, Encode};
 
 use super::{Malformed, decode_record, encode, encoded_len};
-use crate::types::check_service_name;
+use crate::types::{MAX_PUBLISHED_BYTES, check_service_name};
 use crate::{
     Endpoints, MAX_CANDIDACIES, MAX_RECORD_BYTES, MAX_TOPIC_BYTES, Participant, Record, RecordEdit,
-    RecordError, Services, Subject, Tags,
+    RecordError, Service, Services, Subject, Tags,
 };
 
 /// A published record version, together with its original encoding for forwarding to peers.
@@ -39,8 +39,7 @@ impl Published {
 
     /// Decodes and validates a record.
     pub(crate) fn read(version: u64, bytes: Vec<u8>) -> Result<Arc<Self>, Malformed> {
-        let (record, additions) = record_from_bytes(&bytes)?;
-        let endpoints = read_endpoints(additions);
+        let (record, endpoints) = record_from_bytes(&bytes)?;
         Ok(Arc::new(Self::new(version, Arc::new(record), endpoints, bytes)))
     }
 }
@@ -81,8 +80,8 @@ struct Candidacy {
     participant: Participant,
 }
 
-/// Encodes a record: its tags and services, and then its candidacies and the member's `endpoints`,
-/// as far as there are any.
+/// Encodes a record: its tags and services, and then its candidacies, the member's `endpoints` and
+/// the services that outlive the node, as far as there are any.
 pub(crate) fn record_to_bytes(record: &Record, endpoints: Option<Endpoints>) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode(&record.tags, &mut bytes);
@@ -91,39 +90,77 @@ pub(crate) fn record_to_bytes(record: &Record, endpoints: Option<Endpoints>) -> 
     for (subject, participant) in &record.candidacies {
         candidacies.push(Candidacy { subject: subject.clone(), participant: *participant });
     }
-    if !candidacies.is_empty() || endpoints.is_some() {
+    let outliving = outliving_bitmap(&record.services);
+    if !candidacies.is_empty() || endpoints.is_some() || !outliving.is_empty() {
         encode(&candidacies, &mut bytes);
     }
-    if endpoints.is_some() {
+    if endpoints.is_some() || !outliving.is_empty() {
         encode(&endpoints, &mut bytes);
+    }
+    // Only a full record with dozens of the longest candidacies has no room for the bitmap.
+    if !outliving.is_empty() && bytes.len() + encoded_len(&outliving) <= MAX_PUBLISHED_BYTES {
+        encode(&outliving, &mut bytes);
     }
     bytes
 }
 
-/// Decodes and validates a record. Also returns the bytes after the candidacies, which hold the
-/// fields that were added to the format later.
-fn record_from_bytes(bytes: &[u8]) -> Result<(Record, &[u8]), Malformed> {
+/// Returns one bit for each service, which is set if the service outlives its node. Trailing zero
+/// bytes are left out.
+fn outliving_bitmap(services: &Services) -> Vec<u8> {
+    let mut bitmap = Vec::new();
+    for (index, service) in services.values().enumerate() {
+        if service.outlives_node {
+            bitmap.resize(index / 8 + 1, 0);
+            bitmap[index / 8] |= 1 << (index % 8);
+        }
+    }
+    bitmap
+}
+
+/// Decodes and validates a record. Also returns the member's addresses, if the record has them.
+fn record_from_bytes(bytes: &[u8]) -> Result<(Record, Option<Endpoints>), Malformed> {
     let (tags, rest) = decode_record::<Tags>(bytes)?;
-    let (services, rest) = decode_record(rest)?;
+    let (mut services, rest) = decode_record::<Vec<Service>>(rest)?;
     if bytes.len() - rest.len() > MAX_RECORD_BYTES {
         return Err(Malformed);
     }
     let mut record = Record::default().with_tags(tags);
+    let mut additions = Additions::default();
+    if !rest.is_empty() {
+        let (candidacies, rest) = decode_record(rest)?;
+        record.candidacies = check_candidacies(candidacies)?;
+        additions = Additions::read(rest);
+    }
+    for (index, service) in services.iter_mut().enumerate() {
+        service.outlives_node = additions.is_outliving(index);
+    }
     record.services = Services::from_sorted(services).ok_or(Malformed)?;
     record.check_fields().map_err(|_| Malformed)?;
-    if rest.is_empty() {
-        return Ok((record, rest));
-    }
-    let (candidacies, additions) = decode_record(rest)?;
-    record.candidacies = check_candidacies(candidacies)?;
-    Ok((record, additions))
+    Ok((record, additions.endpoints))
 }
 
-/// Decodes the member's addresses. Invalid ones are skipped instead of invalidating the record,
-/// because older nodes accept any bytes here, and all nodes must agree on which records are valid.
-fn read_endpoints(additions: &[u8]) -> Option<Endpoints> {
-    let (endpoints, _) = decode_record::<Option<Endpoints>>(additions).ok()?;
-    endpoints.filter(Endpoints::are_usable)
+/// The fields after the candidacies, which were added to the format later.
+#[derive(Default)]
+struct Additions {
+    endpoints: Option<Endpoints>,
+    /// See [`outliving_bitmap`].
+    outliving: Vec<u8>,
+}
+
+impl Additions {
+    /// Skips an invalid field instead of invalidating the record, because older nodes accept any
+    /// bytes here, and all nodes must agree on which records are valid.
+    fn read(bytes: &[u8]) -> Self {
+        let Ok((endpoints, rest)) = decode_record::<Option<Endpoints>>(bytes) else {
+            return Self::default();
+        };
+        let (outliving, _) = decode_record(rest).unwrap_or_default();
+        Self { endpoints: endpoints.filter(Endpoints::are_usable), outliving }
+    }
+
+    fn is_outliving(&self, index: usize) -> bool {
+        self.outliving.get(index / 8).is_some_and(|byte| byte & (1 << (index % 8)) != 0)
+    }
 }
 
 fn check_candidacies(list: Vec<Candidacy>) -> Result<BTreeMap<Subject, Participant>, Malformed> {

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use chisme_proto::{RecordEdit, RecordError, SeedCadence, Sibling, VersionRange};
+use chisme_proto::{Connectivity, RecordEdit, RecordError, SeedCadence, Sibling, VersionRange};
 use tokio::sync::{oneshot, watch};
 
 use crate::cluster::handle::ConnectReport;
@@ -82,8 +82,8 @@ pub trait ClusterExt {
     /// Returns the state of this node, and when it last changed.
     fn state_since(&self) -> (NodeState, SystemTime);
 
-    /// Returns whether the node is ready, but has not met the peers that it had before its restart.
-    fn misses_former_peers(&self) -> bool;
+    /// Returns the node's state and readiness, as of one moment.
+    fn connectivity(&self) -> Connectivity;
 
     /// Returns the current time on the clock that `Member::since` uses, which does not jump.
     fn now(&self) -> SystemTime;
@@ -141,8 +141,8 @@ impl ClusterExt for Cluster {
         (connectivity.state, self.channels().clock.time_of_day(connectivity.state_since))
     }
 
-    fn misses_former_peers(&self) -> bool {
-        self.channels().snapshots.get().connectivity.misses_former_peers
+    fn connectivity(&self) -> Connectivity {
+        self.channels().snapshots.get().connectivity
     }
 
     fn now(&self) -> SystemTime {

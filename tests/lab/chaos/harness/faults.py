@@ -15,7 +15,7 @@ from chaos.history.entries import Alone, ClockSet, Fault, InMaintenance, Link, P
 from chaos.harness.cluster import Cluster
 from chaos.harness.host import Host
 from chaos.harness.network import Impairment
-from chaos.harness.offers import record_offers
+from chaos.harness.offers import record_calls, record_offers
 
 HOUR = 3600
 MONTH = 30 * 24 * HOUR
@@ -31,6 +31,10 @@ ALONE_SECONDS = 90
 # How long its new peers run without a network. Their first publish fails after 5 s.
 OFFLINE_SECONDS = 6
 ALONE_MESSAGE_PAUSE = 0.5
+# No request fails if an agent "is back within 5 s". This leaves half a second to start it.
+LONGEST_RESTART = 4.5
+# How long to keep calling after a restart: until no agent can still offer the old instances.
+CALLS_AFTER_RESTART = 4
 
 
 @dataclass(frozen=True)
@@ -94,6 +98,34 @@ async def restart_all(context: Context) -> None:
     for host in context.take_hosts(len(context.cluster.hosts)):
         restarts.append(_restart(context, host, how, context.rng.uniform(1, 4)))
     await asyncio.gather(*restarts)
+
+
+async def restart_all_but_one(context: Context) -> None:
+    """Restarts the agents of all hosts but one at once: first gracefully, and then after a crash.
+    The clients of the remaining agent keep calling a service.
+    """
+    cluster = context.cluster
+    hosts = context.take_hosts(len(cluster.hosts) - 1)
+    (caller,) = [host for host in cluster.hosts if host not in hosts]
+    # The promise is about services that keep running.
+    services = cluster.services[hosts[0].node - 1]
+    await services.pause()
+
+    async def restart(host: Host, how: Signals) -> None:
+        downtime = LONGEST_RESTART if context.is_first else context.rng.uniform(0, LONGEST_RESTART)
+        await asyncio.gather(host.stop(how), asyncio.sleep(downtime))
+        await host.start()
+
+    async def restart_twice() -> None:
+        for how in (SIGTERM, SIGKILL):
+            await asyncio.gather(*(restart(host, how) for host in hosts))
+            await asyncio.sleep(CALLS_AFTER_RESTART)
+
+    # Let the last restart of the program reach the caller.
+    await asyncio.sleep(AFTERMATH)
+    await record_calls(cluster, caller, hosts[0].node, during=restart_twice())
+    services.resume()
+    context.available.extend(hosts)
 
 
 async def power_off(context: Context) -> None:
@@ -265,6 +297,7 @@ RECIPES = {
     Fault.KILL: Recipe(kill, single_weight=1, mixed_weight=3),
     Fault.TERMINATE: Recipe(terminate, single_weight=1, mixed_weight=3),
     Fault.RESTART_ALL: Recipe(restart_all, single_weight=0, mixed_weight=1),
+    Fault.RESTART_ALL_BUT_ONE: Recipe(restart_all_but_one, single_weight=1, mixed_weight=0),
     Fault.POWER_OFF: Recipe(power_off, single_weight=1, mixed_weight=2),
     Fault.FREEZE: Recipe(freeze, single_weight=2, mixed_weight=2),
     Fault.PARTITION: Recipe(partition, single_weight=1, mixed_weight=3),

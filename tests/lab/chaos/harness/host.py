@@ -223,7 +223,7 @@ class Host:
     def _start_program(self) -> None:
         self.program_version += 1
         server = Path(__file__).with_name("program.py")
-        command = ["run", f"--service=app:{PROGRAM_PORT}"]
+        command = ["run", f"--service=app:{PROGRAM_PORT}", f"--tag=n{self.node}"]
         command += [f"--version={self.program_version}", "--drain=200ms", "--"]
         command += [sys.executable, "-IS", str(server), str(PROGRAM_PORT), str(self.status_file)]
         self._program = self._agent.spawn(*command)

@@ -19,6 +19,7 @@ class Fault(Enum):
     KILL = "kill"
     TERMINATE = "terminate"
     RESTART_ALL = "restart_all"
+    RESTART_ALL_BUT_ONE = "restart_all_but_one"
     POWER_OFF = "power_off"
     FREEZE = "freeze"
     PARTITION = "partition"
@@ -340,6 +341,18 @@ class Offered(Entry):
     only: int | None
     # The sorted nodes of the offered instances. Empty if the query failed.
     offered: list[int]
+
+
+@dataclass(frozen=True)
+class Called(Entry):
+    """A client has looked up one host's `app` at the agent of `node`, and sent it a request."""
+
+    node: int
+    # "DNS", "passing" or "checks".
+    interface: str
+    target: int
+    # Why the lookup or the request failed. Empty if the program answered.
+    error: str
 
 
 @dataclass(frozen=True)

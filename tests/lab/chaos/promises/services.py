@@ -1,8 +1,9 @@
-"""Promises about an agent's local services."""
+"""Promises about an agent's services."""
 
 from collections.abc import Iterator
 
 from chaos.history.entries import (
+    Called,
     Deregistering,
     OwnServices,
     PoweredOff,
@@ -60,6 +61,23 @@ def failed_service_stays_out(history: History) -> Cases:
                 yield Violation(seen.time, "healthy", detail)
             elif history.started(seen.process) > out.time:
                 yield Held()
+
+
+@promise(
+    Kind.TIMING,
+    Quote(
+        "If the services keep running and their agent is back within 5 s, no request fails, and no"
+        " service name stops resolving."
+    ),
+)
+def restart_fails_no_request(history: History) -> Cases:
+    """Each request succeeds that a client makes while all agents but its own restart."""
+    for call in history.all(Called):
+        if call.error:
+            detail = f"a request from n{call.node} to n{call.target} failed: {call.error}"
+            yield Violation(call.time, call.interface, detail)
+        else:
+            yield Held()
 
 
 def _end(

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 
 from chaos.history.entries import (
     UNUSED,
+    Called,
     Connection,
     Exited,
     Fault,
@@ -182,6 +183,14 @@ def refused_message_arrives(sample: SampleRun) -> None:
 @breaks(messages.publish_error, "unclear error")
 def error_does_not_say_what_happened(sample: SampleRun) -> None:
     sample.change(sample.find(Published, message="m7"), outcome=Outcome.OTHER_ERROR)
+
+
+# Agent restarts
+
+
+@breaks(services.restart_fails_no_request, "DNS")
+def name_stops_resolving_during_a_restart(sample: SampleRun) -> None:
+    sample.change(sample.find(Called), error="the agent offers []")
 
 
 # The last survivor

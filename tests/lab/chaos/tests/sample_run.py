@@ -7,6 +7,7 @@ from chaos.history.entries import (
     CACHE,
     EVENTS,
     Alone,
+    Called,
     Checkpoint,
     Connection,
     Entry,
@@ -78,6 +79,7 @@ class SampleRun:
         for number, node in enumerate([1, 1, 1, 3, 3], start=1):
             self._deliver_everywhere(2 * number, Process(node, 1), number)
         self._restart_n3("down" if fault in (Fault.KILL, Fault.POWER_OFF) else "left")
+        self.add(Called(12, node=1, interface="DNS", target=3, error=""))
         self._fail_shop()
         self.add(Rotated(14, began=13.5, process=Process(1, 1), status=0, output=""))
         self._deliver_everywhere(14, Process(3, 2), number=6)

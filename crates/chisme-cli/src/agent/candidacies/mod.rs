@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use self::session::{AGENT_IS_LEAVING, Session};
+use super::desired::change::Change;
 use super::registry::handle::Registry;
 use crate::api::json_lines::JsonLines;
 use crate::api::leaders::{CandidacyRequest, Role};
@@ -63,15 +64,24 @@ impl Candidacies {
             Err(error) => return lines.write(&Role::Refused { reason: error.to_string() }).await,
         };
         let stop_time = candidacy.stop_time();
+        let service = request.service.clone();
+        if let Some(id) = &service {
+            // Ignore the error, which only occurs if the agent is leaving. The session ends then.
+            _ = self.registry.submit(Change::BeginCandidacy(id.clone())).await;
+        }
         let session = Session::new(candidacy, request, self.registry.clone(), is_leaving.clone());
         let report_is_overdue = async {
             _ = is_leaving.wait_for(|is_leaving| *is_leaving).await;
             sleep(stop_time + REPORT_TIMEOUT).await;
         };
-        tokio::select! {
+        let result = tokio::select! {
             result = session.run(&mut lines) => result,
             () = report_is_overdue => Ok(()),
+        };
+        if let Some(id) = service {
+            _ = self.registry.submit(Change::EndCandidacy(id)).await;
         }
+        result
     }
 
     /// Tells all leading programs to stop, ends the candidacies, and leaves the cluster. A node

@@ -4,9 +4,11 @@
 //! node's state:
 //!
 //! - While the node is joining, the catalog is [`Unavailable`], so proxies keep their backends.
+//! - While a restarted node waits for its former peers, it answers only with the instances it has.
 //! - While the node is isolated, lost members keep their last known services for the stale timeout.
 //!   `select::best` offers them, and those of the peers that are not down yet, only to a query that
 //!   finds no other instance.
+//! - While another agent restarts, the services that outlive it are offered in the same way.
 //! - Otherwise, a down member's services are listed as failing for the down retention period.
 //!
 //! While any member's record is missing, a service with no known instances is also [`Unavailable`].
@@ -20,16 +22,22 @@ use std::time::{Duration, SystemTime};
 
 use chisme::internal::{ClusterExt, MemberExt, SnapshotExt};
 use chisme::{
-    Cluster, Event, Member, MemberState, NodeName, NodeState, NotReady, ServiceStatus, Snapshot,
+    Cluster, DownReason, Event, Member, MemberState, NodeName, NodeState, NotReady, ServiceStatus,
+    Snapshot,
 };
-use chisme_proto::Record;
+use chisme_proto::{RESTART_GRACE, Record, Service, outlives_node};
 use parking_lot::Mutex;
 
-use crate::agent::desired::record::FAILURE_KEY;
+use crate::api::services::FAILURE_KEY;
 
 /// How long a previously isolated node waits for the other members to reappear after it first hears
 /// from a peer.
 const RECONNECT_GRACE: Duration = Duration::from_secs(10);
+
+/// How long a restarted agent answers no query while it waits for its former peers. Those that run
+/// find it sooner, and proxies are better off with their old backends than with only this host's.
+/// A new agent waits as long for its seeds.
+const FORMER_PEERS_GRACE: Duration = Duration::from_secs(8);
 
 /// How long the services of down members stay in the catalog.
 #[derive(Clone, Copy, Debug, Default)]
@@ -58,7 +66,7 @@ pub(crate) enum Unavailable {
 /// A point-in-time view of the catalog.
 #[derive(Clone, Debug)]
 pub(crate) struct Listing {
-    /// The cluster snapshot, including down members that are still retained.
+    /// The cluster snapshot, including departed members that are still retained.
     pub(crate) snapshot: Arc<Snapshot>,
     /// False if the agent has restarted within the stale timeout, and has not met its former peers.
     /// The listed instances are valid, but there may be more.
@@ -112,13 +120,20 @@ pub(crate) struct Catalog {
     history: Mutex<History>,
 }
 
+#[derive(PartialEq, Eq)]
+enum Knowledge {
+    Complete,
+    /// The peers from before the agent's restart may have more services.
+    Partial,
+}
+
 /// The catalog's mutable state. Timestamps come from the node's monotonic clock.
 #[derive(Default)]
 struct History {
     isolation: Option<Isolation>,
     cached: Option<Cached>,
-    /// The records of the down members that are listed as failing.
-    failing: BTreeMap<NodeName, FailingRecord>,
+    /// The records of the departed members that are not listed as they were.
+    derived: BTreeMap<NodeName, DerivedRecord>,
 }
 
 /// The most recent period during which the node was isolated.
@@ -136,16 +151,23 @@ struct Cached {
     expiry: Option<SystemTime>,
 }
 
-/// A member's record, paired with a copy in which every service is marked as failing.
-struct FailingRecord {
+/// A departed member's record, paired with the copy that the catalog lists.
+struct DerivedRecord {
     source: Arc<Record>,
+    visibility: Visibility,
     record: Arc<Record>,
 }
 
 /// How the catalog lists the services of a departed member.
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Visibility {
     Hidden,
     LastKnown,
+    /// The agent has left. Only the services that may still answer are listed.
+    RestartingAfterLeave,
+    /// The agent has crashed. The services that may still answer keep their status, and the others
+    /// are failing.
+    RestartingAfterCrash,
     Failing,
 }
 
@@ -179,22 +201,37 @@ impl Catalog {
         history.listing(self.cluster.snapshot(), self.retention, self.cluster.now())
     }
 
-    /// Returns the current listing, or fails immediately if the node is not ready.
+    /// Returns the current listing, or fails immediately if the node knows too little.
     pub(crate) fn listing(&self) -> Result<Listing, Unavailable> {
-        // Check readiness first because a snapshot taken while joining may lack members.
-        self.cluster.readiness().map_err(Unavailable::NotReady)?;
-        let misses_peers = self.cluster.misses_former_peers();
+        // Check first because a snapshot taken while joining may lack members.
+        let is_complete = self.knowledge()? == Knowledge::Complete;
         let snapshot = self.cluster.snapshot();
         // Check again because a node that has just stopped is missing from its own snapshot.
-        self.cluster.readiness().map_err(Unavailable::NotReady)?;
+        self.knowledge()?;
         let mut history = self.history.lock();
         let (state, since) = self.cluster.state_since();
         history.follow_state(state, since);
         let now = self.cluster.now();
-        let is_recent = elapsed(snapshot.local().since, now) < self.retention.stale_timeout;
         let snapshot = history.listing(snapshot, self.retention, now);
         let expires_in = history.expiry().map(|expiry| elapsed(now, expiry));
-        Ok(Listing { snapshot, is_complete: !(misses_peers && is_recent), expires_in })
+        Ok(Listing { snapshot, is_complete, expires_in })
+    }
+
+    /// Returns how much the node knows, or fails if it should answer no query at all.
+    fn knowledge(&self) -> Result<Knowledge, Unavailable> {
+        let connectivity = self.cluster.connectivity();
+        if !connectivity.misses_former_peers {
+            return match connectivity.not_ready {
+                None => Ok(Knowledge::Complete),
+                Some(why) => Err(Unavailable::NotReady(why)),
+            };
+        }
+        let uptime = elapsed(self.cluster.snapshot().local().since, self.cluster.now());
+        match connectivity.not_ready {
+            None if uptime >= self.retention.stale_timeout => Ok(Knowledge::Complete),
+            Some(why) if uptime < FORMER_PEERS_GRACE => Err(Unavailable::NotReady(why)),
+            _ => Ok(Knowledge::Partial),
+        }
     }
 }
 
@@ -215,7 +252,7 @@ impl History {
         self.cached = None;
     }
 
-    /// Returns `snapshot`, extended with the down members that are still retained.
+    /// Returns `snapshot`, extended with the departed members that are still retained.
     fn listing(
         &mut self,
         snapshot: Arc<Snapshot>,
@@ -256,6 +293,9 @@ impl History {
         let mut deadlines = Vec::new();
         for member in retained {
             deadlines.extend(member.since.checked_add(retention.down_retention));
+            if may_be_restarting(member, now) {
+                deadlines.push(member.since + RESTART_GRACE);
+            }
         }
         if let Some(isolation) = self.isolation {
             deadlines.extend(isolation.start.checked_add(retention.stale_timeout));
@@ -264,27 +304,27 @@ impl History {
         deadlines.into_iter().filter(|deadline| *deadline > now).min()
     }
 
-    /// Returns the down members that stay in the catalog, with the records to list for them.
+    /// Returns the departed members that stay in the catalog, with the records to list for them.
     fn retained_members(
         &mut self,
         snapshot: &Snapshot,
         retention: Retention,
         now: SystemTime,
     ) -> Vec<Member> {
-        let mut reusable = std::mem::take(&mut self.failing);
+        let mut reusable = std::mem::take(&mut self.derived);
         let mut retained = Vec::new();
         for member in snapshot.departed() {
             match self.visibility(member, retention, now) {
                 Visibility::Hidden => {}
                 Visibility::LastKnown => retained.push(member.clone()),
-                Visibility::Failing => {
-                    let failing = match reusable.remove(&member.name) {
-                        Some(known) if Arc::ptr_eq(&known.source, member.record()) => known,
-                        _ => FailingRecord::new(member.record()),
+                visibility => {
+                    let derived = match reusable.remove(&member.name) {
+                        Some(known) if known.is_for(member.record(), visibility) => known,
+                        _ => DerivedRecord::new(member.record(), visibility),
                     };
                     let mut member = member.clone();
-                    member.set_record(Arc::clone(&failing.record));
-                    self.failing.insert(member.name.clone(), failing);
+                    member.set_record(Arc::clone(&derived.record));
+                    self.derived.insert(member.name.clone(), derived);
                     retained.push(member);
                 }
             }
@@ -293,6 +333,9 @@ impl History {
     }
 
     fn visibility(&self, member: &Member, retention: Retention, now: SystemTime) -> Visibility {
+        if member.state == MemberState::Left && may_be_restarting(member, now) {
+            return Visibility::RestartingAfterLeave;
+        }
         let may_have_services = !member.record().services.is_empty() || !member.is_record_known;
         if member.state != MemberState::Down || !may_have_services {
             return Visibility::Hidden;
@@ -301,6 +344,9 @@ impl History {
         {
             return Visibility::LastKnown;
         }
+        if may_be_restarting(member, now) {
+            return Visibility::RestartingAfterCrash;
+        }
         if !member.is_record_known || elapsed(member.since, now) >= retention.down_retention {
             return Visibility::Hidden;
         }
@@ -308,14 +354,47 @@ impl History {
     }
 }
 
-impl FailingRecord {
-    fn new(source: &Arc<Record>) -> Self {
+/// Returns whether a departed member is an agent that has just stopped on a host that is up, and
+/// has a service that may still answer.
+fn may_be_restarting(member: &Member, now: SystemTime) -> bool {
+    if member.is_local || member.is_forgotten || elapsed(member.since, now) >= RESTART_GRACE {
+        return false;
+    }
+    let reason = member.down_cause.as_ref().map(|cause| cause.reason);
+    let has_exited = matches!(reason, Some(DownReason::ProcessExited | DownReason::Restarted));
+    if member.state != MemberState::Left && !has_exited {
+        return false;
+    }
+    member.services().any(serves_without_agent)
+}
+
+const fn serves_without_agent(service: &Service) -> bool {
+    outlives_node(service) && service.status().accepts_requests()
+}
+
+impl DerivedRecord {
+    fn new(source: &Arc<Record>, visibility: Visibility) -> Self {
         let mut record = Record::default().with_tags(source.tags.clone());
         for service in source.services.values() {
-            let failing = service.clone().with_status(ServiceStatus::Failing);
-            record.services.insert(failing.with_metadata(FAILURE_KEY, "its member is down"));
+            let listed = match visibility {
+                Visibility::RestartingAfterLeave | Visibility::RestartingAfterCrash
+                    if serves_without_agent(service) =>
+                {
+                    service.clone()
+                }
+                Visibility::RestartingAfterLeave => continue,
+                _ => {
+                    let failing = service.clone().with_status(ServiceStatus::Failing);
+                    failing.with_metadata(FAILURE_KEY, "its member is down")
+                }
+            };
+            record.services.insert(listed);
         }
-        Self { source: Arc::clone(source), record: Arc::new(record) }
+        Self { source: Arc::clone(source), visibility, record: Arc::new(record) }
+    }
+
+    fn is_for(&self, source: &Arc<Record>, visibility: Visibility) -> bool {
+        Arc::ptr_eq(&self.source, source) && self.visibility == visibility
     }
 }
 
@@ -340,7 +419,7 @@ fn elapsed(since: SystemTime, now: SystemTime) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use chisme::Service;
+    use chisme_proto::{mark_as_outliving, variants};
 
     use super::*;
 
@@ -430,6 +509,66 @@ mod tests {
         let start = SystemTime::UNIX_EPOCH;
         assert_eq!(status(&mut history, &snapshot, start), Some(ServiceStatus::Failing));
         assert_eq!(status(&mut history, &snapshot, start + RETENTION.down_retention), None);
+    }
+
+    /// Returns an agent that departed at the Unix epoch: it has left, or is down for `reason`.
+    fn departed_agent(reason: Option<DownReason>) -> Member {
+        let drained = Service::new("drained", 80).with_status(ServiceStatus::Draining);
+        let mut agent = Member::started("b@h", 0)
+            .with_service(mark_as_outliving(Service::new("web", 80)))
+            .with_service(mark_as_outliving(drained))
+            .with_service(Service::new("leader", 80));
+        agent.state = if reason.is_some() { MemberState::Down } else { MemberState::Left };
+        agent.down_cause = reason.map(|reason| variants::down_cause(reason, Duration::ZERO));
+        agent
+    }
+
+    fn offered(listing: &Snapshot) -> Vec<String> {
+        let mut offered = Vec::new();
+        for (name, _) in listing.instances_by_service() {
+            for instance in listing.instances(name) {
+                offered.push(format!("{name} on {}", instance.member.name.local()));
+            }
+        }
+        offered
+    }
+
+    #[test]
+    fn service_that_outlives_its_agent_is_offered_for_7_s_after_a_leave_or_an_exit() {
+        let start = SystemTime::UNIX_EPOCH;
+        let end = start + Duration::from_secs(7);
+        for reason in [None, Some(DownReason::ProcessExited), Some(DownReason::Restarted)] {
+            let snapshot = Snapshot::new(Member::started("a@h", 0), [departed_agent(reason)]);
+            let (mut history, snapshot) = (History::default(), Arc::new(snapshot));
+            let before_end = end - Duration::from_millis(1);
+            let listing = history.listing(Arc::clone(&snapshot), RETENTION, before_end);
+            assert_eq!(offered(&listing), ["web on b"], "{reason:?}");
+            assert_eq!(history.expiry(), Some(end));
+
+            let listing = history.listing(snapshot, RETENTION, end);
+            assert!(offered(&listing).is_empty(), "{reason:?}");
+            assert_eq!(listing.all_instances("web").is_empty(), reason.is_none());
+        }
+    }
+
+    #[test]
+    fn instance_of_a_restarting_agent_yields_to_any_other_instance() {
+        let local = Member::started("a@h", 0).with_service(Service::new("web", 80));
+        let snapshot = Arc::new(Snapshot::new(local, [departed_agent(None)]));
+        let listing = History::default().listing(snapshot, RETENTION, SystemTime::UNIX_EPOCH);
+        assert_eq!(offered(&listing), ["web on a"]);
+    }
+
+    #[test]
+    fn dead_frozen_or_forgotten_agent_is_not_taken_for_a_restarting_one() {
+        let mut forgotten = departed_agent(None);
+        forgotten.is_forgotten = true;
+        let dead = departed_agent(Some(DownReason::NoResponse));
+        for agent in [forgotten, dead, departed_agent(Some(DownReason::Frozen))] {
+            let snapshot = Arc::new(Snapshot::new(Member::started("a@h", 0), [agent]));
+            let listing = History::default().listing(snapshot, RETENTION, SystemTime::UNIX_EPOCH);
+            assert!(offered(&listing).is_empty());
+        }
     }
 
     #[test]

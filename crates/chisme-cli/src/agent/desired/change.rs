@@ -70,6 +70,9 @@ pub(crate) enum Change {
         reason: String,
     },
     EndMaintenance(Scope),
+    /// Notes a candidacy whose program offers the service with this ID while it leads.
+    BeginCandidacy(String),
+    EndCandidacy(String),
 }
 
 /// What a check applies to.
@@ -166,7 +169,7 @@ impl Refusal {
         matches!(self, Self::UnknownCheck(_) | Self::Record(RecordError::NotRegistered(_)))
     }
 
-    pub(super) fn not_registered(id: &str) -> Self {
+    pub(crate) fn not_registered(id: &str) -> Self {
         Self::Record(RecordError::NotRegistered(id.to_owned()))
     }
 }

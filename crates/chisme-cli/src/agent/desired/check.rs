@@ -55,6 +55,9 @@ pub(crate) enum Health {
     Presumed,
     /// The service works, but is overloaded or degraded.
     Warning,
+    /// The check passed before a drain or maintenance ended, and has to pass again. Unlike
+    /// `Starting`, it becomes critical if it fails.
+    Outdated,
     /// The check has not passed yet.
     Starting,
     Critical,
@@ -120,7 +123,7 @@ impl CheckKind {
 impl Health {
     /// Returns whether this health state stops the service from receiving requests.
     pub(super) const fn is_failing(self) -> bool {
-        matches!(self, Self::Starting | Self::Critical)
+        matches!(self, Self::Outdated | Self::Starting | Self::Critical)
     }
 }
 
@@ -148,10 +151,12 @@ impl CheckResult {
     }
 }
 
-/// Serializes `Presumed` as `Starting` so that a restored service has to pass a real check.
+/// Serializes `Presumed` as `Starting` so that a restored service has to pass a real check. The
+/// previous release must be able to read the file, and does not know `Outdated`.
 fn serialize_result<S: Serializer>(result: &CheckResult, to: S) -> Result<S::Ok, S::Error> {
     match result.health {
         Health::Presumed => CheckResult::new(Health::Starting, "").serialize(to),
+        Health::Outdated => CheckResult::new(Health::Critical, NO_RESULT).serialize(to),
         _ => result.serialize(to),
     }
 }
@@ -237,6 +242,15 @@ impl Check {
     pub(super) fn forget_result(&mut self) {
         if !self.result.health.is_failing() {
             self.result = CheckResult::new(Health::Critical, NO_RESULT);
+        }
+    }
+
+    /// Discards a passing result, and makes a probe run again at once.
+    pub(super) fn repeat(&mut self, step: Step) {
+        self.probe_id = ProbeId::new();
+        if !self.result.health.is_failing() {
+            self.result = CheckResult::new(Health::Outdated, "");
+            self.revision = step.revision;
         }
     }
 

@@ -57,6 +57,11 @@ impl DesiredState {
                 self.expect_registered(&scope)?;
                 self.take_check(&scope.maintenance_id());
             }
+            Change::BeginCandidacy(id) => *self.leader_services.entry(id).or_default() += 1,
+            Change::EndCandidacy(id) => {
+                self.leader_services.entry(id).and_modify(|candidacies| *candidacies -= 1);
+                self.leader_services.retain(|_, candidacies| *candidacies > 0);
+            }
         }
         Ok(step.revision)
     }
@@ -78,7 +83,7 @@ impl DesiredState {
     fn configure_services(&mut self, services: BTreeMap<String, ServiceSpec>, step: Step) {
         let new_probes = match self.phase {
             Phase::Loading => NewProbes::Starting,
-            Phase::Running | Phase::Leaving => NewProbes::Presumed,
+            Phase::Running | Phase::Leaving(_) => NewProbes::Presumed,
         };
         for (id, service) in &mut self.services {
             if service.configured.is_some() && !services.contains_key(id) {

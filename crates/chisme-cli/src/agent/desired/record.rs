@@ -3,13 +3,12 @@
 use std::net::IpAddr;
 
 use chisme::{MAX_RECORD_BYTES, Service, ServiceStatus};
-use chisme_proto::Record;
+use chisme_proto::{Record, mark_as_outliving};
 
 use super::check::{Check, CheckKind, Health};
-use super::state::DesiredState;
-
-/// The service metadata key under which a check's failure reason is published.
-pub(crate) const FAILURE_KEY: &str = "check";
+use super::service::LocalService;
+use super::state::{Departure, DesiredState, Phase};
+use crate::api::services::FAILURE_KEY;
 
 /// The maximum length of a failure reason. Reasons are kept short because they are gossiped to all
 /// members.
@@ -51,7 +50,11 @@ impl DesiredState {
             let Some(active) = service.active() else { continue };
             let worst = worst(service.active_checks().chain(of_node));
             let status = status(active.wanted_status(), worst);
-            record.services.insert(active.definition.clone().with_status(status));
+            let mut published = active.definition.clone().with_status(status);
+            if self.outlives_agent(service) {
+                published = mark_as_outliving(published);
+            }
+            record.services.insert(published);
 
             if let Some(ip) = service.active_checks().find_map(|check| check.result.address) {
                 addresses.push((id, ip));
@@ -64,6 +67,12 @@ impl DesiredState {
         }
         add_details(&mut record, addresses, reasons);
         record
+    }
+
+    /// Returns whether peers should keep offering a service when this agent stops. A leader's
+    /// program loses its term then, so its service must go at once.
+    fn outlives_agent(&self, service: &LocalService) -> bool {
+        self.phase != Phase::Leaving(Departure::ForGood) && !service.is_of_leader
     }
 }
 
@@ -80,7 +89,7 @@ pub(super) fn status(wanted: ServiceStatus, worst: Option<&Check>) -> ServiceSta
     match check.result.health {
         Health::Passing | Health::Presumed => wanted,
         Health::Warning => ServiceStatus::Warning,
-        Health::Starting => ServiceStatus::Starting,
+        Health::Outdated | Health::Starting => ServiceStatus::Starting,
         Health::Critical => ServiceStatus::Failing,
     }
 }
@@ -95,6 +104,7 @@ fn reason(check: &Check) -> Option<String> {
         _ if *check.kind() == CheckKind::Maintenance => return None,
         ("", "") => return None,
         ("", reason) => reason.to_owned(),
+        (id, "") if check.result.health == Health::Outdated => format!("{id}: no new result yet"),
         (id, "") if check.result.health == Health::Warning => format!("{id}: warning"),
         (id, "") => format!("{id}: critical"),
         (id, reason) => format!("{id}: {reason}"),

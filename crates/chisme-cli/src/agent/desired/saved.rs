@@ -108,6 +108,20 @@ impl DesiredState {
         }
     }
 
+    /// Discards the leases of leaders' programs, whose terms ended with the last agent. Returns the
+    /// IDs of their services.
+    pub(crate) fn end_terms(&mut self) -> Vec<String> {
+        let mut ended = Vec::new();
+        for (id, service) in &mut self.services {
+            if service.is_of_leader && service.is_leased() {
+                Arc::make_mut(service).deregister();
+                ended.push(id.clone());
+            }
+        }
+        self.services.retain(|_, service| !service.is_empty());
+        ended
+    }
+
     /// Discards what a reboot has ended: check results, and leases, whose programs are gone.
     /// Returns the IDs of the services that this deregisters.
     pub(crate) fn reboot(&mut self) -> Vec<String> {

@@ -32,6 +32,10 @@ pub(super) struct LocalService {
     pub(super) registrations: Vec<Registration>,
     /// Consul-style checks with an ID, including maintenance mode. These survive re-registration.
     pub(super) checks: Checks,
+    /// Whether a candidacy has named the service since it was registered. This is saved, because a
+    /// restarted agent must not offer a leader's program that has lost its term.
+    #[serde(default)]
+    pub(super) is_of_leader: bool,
 }
 
 /// One registration of a service, made by the configuration file or a client.
@@ -92,6 +96,15 @@ impl LocalService {
 
     pub(super) fn is_leased(&self) -> bool {
         self.active().is_some_and(|active| active.holder().is_some())
+    }
+
+    /// Returns whether the service is out on request: through its status, or by maintenance.
+    pub(super) fn is_paused(&self) -> bool {
+        let wanted = self.active().map(Registration::wanted_status);
+        if wanted.is_some_and(|status| !status.accepts_requests()) {
+            return true;
+        }
+        self.checks.values().any(|check| *check.kind() == CheckKind::Maintenance)
     }
 
     /// Returns the service's own checks that decide its published status.
@@ -217,6 +230,7 @@ impl LocalService {
     pub(super) fn deregister(&mut self) {
         self.registrations.clear();
         self.checks.clear();
+        self.is_of_leader = false;
     }
 
     /// Returns the time at which [`expire`](Self::expire) must next be called.
@@ -284,7 +298,7 @@ impl Registration {
         self.status_until_restart.unwrap_or(self.status)
     }
 
-    fn holder(&self) -> Option<&str> {
+    pub(super) fn holder(&self) -> Option<&str> {
         match &self.source {
             Source::Lease { holder, .. } => Some(holder),
             Source::File | Source::Request => None,

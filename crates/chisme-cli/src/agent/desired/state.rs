@@ -22,6 +22,8 @@ pub(crate) struct DesiredState {
     pub(super) node_checks: Checks,
     /// The services, keyed by ID.
     pub(super) services: BTreeMap<String, Arc<LocalService>>,
+    /// The number of candidacies for each service ID that runs only while this node is a leader.
+    pub(super) leader_services: BTreeMap<String, usize>,
     pub(super) phase: Phase,
     revision: Revision,
 }
@@ -33,7 +35,15 @@ pub(super) enum Phase {
     Loading,
     Running,
     /// Changes are refused. Leases and TTLs stop expiring because clients cannot renew them.
-    Leaving,
+    Leaving(Departure),
+}
+
+/// Whether a leaving agent is expected back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Departure {
+    /// The agent may be restarting, so its peers keep offering its services for a moment.
+    MayReturn,
+    ForGood,
 }
 
 /// The result of a successful change.
@@ -94,7 +104,7 @@ impl DesiredState {
 
     /// Returns the time at which [`expire`](Self::expire) must next be called.
     pub(crate) fn next_deadline(&self) -> Option<RunTime> {
-        if self.phase == Phase::Leaving {
+        if self.is_leaving() {
             return None;
         }
         let of_node = self.node_checks.values().filter_map(Check::ttl_deadline);
@@ -107,14 +117,25 @@ impl DesiredState {
         self.phase = Phase::Running;
     }
 
-    /// Marks the node as leaving, after which changes are refused.
-    pub(crate) const fn leave(&mut self) {
-        self.phase = Phase::Leaving;
+    /// Marks the node as leaving, after which changes are refused. Only the first call counts.
+    pub(crate) const fn leave(&mut self, departure: Departure) {
+        if self.is_leaving() {
+            return;
+        }
+        self.phase = Phase::Leaving(departure);
+        if matches!(departure, Departure::ForGood) {
+            // The record changes, because no service outlives the node any more.
+            self.revision = self.revision.next();
+        }
+    }
+
+    pub(super) const fn is_leaving(&self) -> bool {
+        matches!(self.phase, Phase::Leaving(_))
     }
 
     /// Applies a change to a copy of the state and returns the copy.
     pub(crate) fn apply(&self, change: Change, now: RunTime) -> Result<Applied, Refusal> {
-        if self.phase == Phase::Leaving {
+        if self.is_leaving() {
             return Err(Refusal::Leaving);
         }
         let step = self.step(now);
@@ -123,6 +144,8 @@ impl DesiredState {
         // Skip the revision bump and the limit check for a no-op heartbeat, for which `edit`
         // returns an earlier revision.
         if revision == step.revision {
+            state.repeat_checks_after_pauses(self, step);
+            state.note_leader_services();
             state.finish(step);
             state.check_limits()?;
         }
@@ -155,6 +178,42 @@ impl DesiredState {
             }
         }
         self.finish(step);
+    }
+
+    /// Requires a fresh result of each check whose service or node was out of service on request in
+    /// the state `before`, and no longer is. Operators restart programs during such a pause, so the
+    /// last result may be that of another process.
+    fn repeat_checks_after_pauses(&mut self, before: &Self, step: Step) {
+        let was_in_maintenance = before.maintenance().is_some();
+        if self.maintenance().is_some() {
+            return;
+        }
+        if was_in_maintenance {
+            // A node's TTL check keeps its result. It often stands for a rare job such as a backup,
+            // and all services would have to wait for that.
+            for check in self.node_checks.values_mut() {
+                if matches!(check.kind(), CheckKind::Probe(_)) {
+                    check.repeat(step);
+                }
+            }
+        }
+        for (id, service) in &mut self.services {
+            let Some(old) = before.services.get(id) else { continue };
+            if (was_in_maintenance || old.is_paused()) && !service.is_paused() {
+                Arc::make_mut(service).all_checks_mut().for_each(|check| check.repeat(step));
+            }
+        }
+    }
+
+    fn note_leader_services(&mut self) {
+        for id in self.leader_services.keys() {
+            if let Some(service) = self.services.get_mut(id)
+                && service.active().is_some()
+                && !service.is_of_leader
+            {
+                Arc::make_mut(service).is_of_leader = true;
+            }
+        }
     }
 
     const fn step(&self, now: RunTime) -> Step {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chisme::{MAX_RECORD_BYTES, Service, ServiceStatus};
+use chisme_proto::outlives_node;
 use serde_json::{Value, json};
 
 use super::change::{
@@ -14,6 +15,7 @@ use super::check::{CheckDefinition, CheckKind, CheckResult, Health};
 use super::state::DesiredState;
 use super::step::RunTime;
 use super::transitions::Transition;
+use crate::api::health_check::{CheckPlan, CheckTarget};
 use crate::api::services::ServiceSpec;
 
 #[derive(Clone, Default)]
@@ -102,6 +104,36 @@ impl Host {
     fn file(&self) -> Vec<u8> {
         self.state.to_file().expect("there is something to save")
     }
+}
+
+#[test]
+fn service_of_a_leader_does_not_outlive_a_restarted_agent() {
+    let mut host = Host::new();
+    host.apply(Change::BeginCandidacy("job".to_owned()));
+    for id in ["job", "web"] {
+        host.register(id, "program", json!({ "port": 80, "ttl": "10s" })).expect("accepted");
+    }
+    host.apply(Change::EndCandidacy("job".to_owned()));
+    let record = host.state.record();
+    assert_eq!(["job", "web"].map(|id| outlives_node(&record.services[id])), [false, true]);
+    let (mut restarted, _) = Host::restarted(&host.file());
+    assert_eq!(restarted.state.end_terms(), ["job"]);
+}
+
+#[test]
+fn end_of_maintenance_repeats_the_probes_of_the_node_but_keeps_its_heartbeats() {
+    let mut host = Host::new();
+    host.register("web", "", json!({ "port": 80 })).expect("accepted");
+    let probe = CheckKind::Probe(CheckPlan::from(CheckTarget::Command("df".to_owned())));
+    for (id, kind) in [("disk", probe), ("backup", CheckKind::Ttl(Duration::from_secs(86_400)))] {
+        let definition = CheckDefinition::new(id.to_owned(), kind);
+        host.apply(Change::PutCheck(Scope::Node, NewCheck { definition, health: Health::Passing }));
+    }
+    host.apply(Change::StartMaintenance { scope: Scope::Node, reason: String::new() });
+    host.apply(Change::EndMaintenance(Scope::Node));
+    assert_eq!(host.services(), ["web starting"]);
+    host.report("exec:df", Health::Passing);
+    assert_eq!(host.services(), ["web running"]);
 }
 
 fn spec(body: Value) -> ServiceSpec {
@@ -281,7 +313,7 @@ fn each_status_change_is_logged_once_with_its_cause() {
         the service web is failing: the check exec:v1 is critical (exit status: 2): lag 93 s
         the service web is running: no check fails
         the service web is paused: the node is in maintenance: kernel
-        the service web is running: maintenance has ended
+        the service web is starting: maintenance has ended, but the check exec:v1 has to pass again
         the service web is draining: a client or the configuration has set this status
         the service web is deregistered: its lease has expired
         the service job is running: it was registered or restored with this status

@@ -9,7 +9,7 @@ use super::change::Scope;
 use super::check::{Check, CheckKind, Health};
 use super::record::{status, worst};
 use super::service::{LocalService, Source};
-use super::state::{DesiredState, Phase};
+use super::state::DesiredState;
 use super::step::{Revision, RunTime};
 
 /// One line for the log.
@@ -65,11 +65,28 @@ impl DesiredState {
         lines
     }
 
+    /// Describes each failing check of a service's registration by `holder`, or of its published
+    /// registration. Returns `None` if there is no such registration.
+    pub(crate) fn failing_checks(&self, id: &str, holder: Option<&str>) -> Option<Vec<String>> {
+        let service = self.services.get(id)?;
+        let registration = match holder {
+            Some(_) => service.registrations.iter().find(|one| one.holder() == holder)?,
+            None => service.active()?,
+        };
+        let mut lines = Vec::new();
+        for check in registration.checks.iter().chain(service.checks.values()) {
+            if check.result.health.is_failing() && *check.kind() != CheckKind::Maintenance {
+                lines.push(describe_result(check));
+            }
+        }
+        Some(lines)
+    }
+
     /// Describes what [`leave`](Self::leave) would do to the services.
     pub(crate) fn withdrawals(&self) -> Vec<Transition> {
         let mut lines = Vec::new();
         for (id, service) in &self.services {
-            if self.phase != Phase::Leaving && service.active().is_some() {
+            if !self.is_leaving() && service.active().is_some() {
                 let line = format!("the service {id} is withdrawn: the agent is stopping");
                 lines.push(Transition::Expected(line));
             }
@@ -184,20 +201,26 @@ fn describe_maintenance(check: &Check) -> String {
 }
 
 fn describe_check(check: &Check) -> String {
+    match check.output() {
+        "" => describe_result(check),
+        output => format!("{}: {output}", describe_result(check)),
+    }
+}
+
+/// Describes a check that is not passing, without its output, which may contain secrets.
+fn describe_result(check: &Check) -> String {
     let name = match check.kind() {
         CheckKind::Probe(plan) if check.id().is_empty() => plan.target.label(),
         _ => check.id().to_owned(),
     };
     let mut text = match check.result.health {
         Health::Starting => format!("the check {name} has not passed yet"),
+        Health::Outdated => format!("the check {name} has to pass again"),
         Health::Warning => format!("the check {name} warns"),
         _ => format!("the check {name} is critical"),
     };
     if !check.result.reason.is_empty() {
         text += &format!(" ({})", check.result.reason);
-    }
-    if !check.output().is_empty() {
-        text += &format!(": {}", check.output());
     }
     text
 }

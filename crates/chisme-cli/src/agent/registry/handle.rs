@@ -16,7 +16,7 @@ use super::task::{Request, Task};
 use crate::agent::checks::tcp::Dialer;
 use crate::agent::clock::RunClock;
 use crate::agent::desired::change::Change;
-use crate::agent::desired::state::DesiredState;
+use crate::agent::desired::state::{Departure, DesiredState};
 use crate::agent::desired::step::Revision;
 
 /// The capacity of the request channel. Request handlers wait when the channel is full.
@@ -99,15 +99,15 @@ impl Registry {
     }
 
     /// Refuses all further changes. Probes keep running.
-    pub(crate) async fn leave(&self) {
+    pub(crate) async fn leave(&self, departure: Departure) {
         let (answer, done) = oneshot::channel();
-        self.requests.send(Request::Leave(answer)).await.expect(TASK_RUNS);
+        self.requests.send(Request::Leave(departure, answer)).await.expect(TASK_RUNS);
         done.await.expect(TASK_RUNS);
     }
 
     /// Refuses all further changes and saves the state for the next start.
     pub(crate) async fn close(&self) {
-        self.leave().await;
+        self.leave(Departure::MayReturn).await;
         if let Err(error) = self.store.close().await {
             tracing::error!("the latest changes to tags and services are lost: {error}");
         }

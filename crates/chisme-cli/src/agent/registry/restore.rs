@@ -84,6 +84,9 @@ pub(crate) fn restore(files: &StateFiles, configuration: Change) -> anyhow::Resu
             }
         }
     }
+    for id in state.end_terms() {
+        tracing::info!("the service {id} is deregistered: its leader's term has ended");
+    }
     let mut configuration_error = None;
     match state.apply(configuration, RunTime::default()) {
         Ok(applied) => {

@@ -15,7 +15,7 @@ use super::probes::Probes;
 use super::store::{SaveError, Store};
 use crate::agent::clock::RunClock;
 use crate::agent::desired::change::{Change, Refusal};
-use crate::agent::desired::state::{Applied, DesiredState};
+use crate::agent::desired::state::{Applied, Departure, DesiredState};
 use crate::agent::desired::step::{Revision, RunTime};
 use crate::agent::desired::transitions::Transition;
 use crate::process::panics::{self, Panicked};
@@ -38,7 +38,7 @@ pub(crate) enum RegistryError {
 pub(super) enum Request {
     /// Applies a change and replies with the revision that must be saved to make it durable.
     Apply(Box<Change>, oneshot::Sender<Result<Revision, RegistryError>>),
-    Leave(oneshot::Sender<()>),
+    Leave(Departure, oneshot::Sender<()>),
 }
 
 pub(super) struct Task {
@@ -91,9 +91,9 @@ impl Task {
         // Ignore send errors: a change still takes effect if its client has disconnected.
         match request {
             Request::Apply(change, answer) => _ = answer.send(self.apply(*change).await),
-            Request::Leave(answer) => {
+            Request::Leave(departure, answer) => {
                 log(self.current().withdrawals());
-                self.update(|state, _| state.leave()).await;
+                self.update(|state, _| state.leave(departure)).await;
                 _ = answer.send(());
             }
         }

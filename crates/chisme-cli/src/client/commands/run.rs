@@ -29,11 +29,11 @@ use crate::client::stdio::notice;
 use crate::config::flags::{RunArgs, Target, remove_secrets};
 use crate::process::deadline::DeadlineSender;
 use crate::process::orphans::{GiveUp, Orphans, Survivors, kill_until_gone};
-use crate::process::os;
 use crate::process::pid1::wait_for;
 use crate::process::supervisor::{
     KILL_TIMEOUT, Program, SIGNAL_EXIT_BASE, TERMINATING_SIGNALS, forwarded, this_program,
 };
+use crate::process::{os, systemd};
 
 /// How long the program keeps serving after a drain starts, on top of the DNS TTL. Proxies need
 /// this time to catch up: Traefik, for example, applies changes at most every 2 s. In a rolling
@@ -273,7 +273,11 @@ impl Runner<'_> {
         let registration = self.registration.as_ref();
         let keep = async {
             match registration {
-                Some(registration) => registration.keep().await,
+                // A candidate has reported its start already, because it may never lead.
+                Some(registration) if self.args.leader.is_some() => registration.keep().await,
+                Some(registration) => {
+                    tokio::join!(registration.keep(), registration.report_startup()).0
+                }
                 None => std::future::pending().await,
             }
         };
@@ -317,6 +321,8 @@ fn start_supervisor(
     program: &[String],
 ) -> anyhow::Result<(Pid, Pid)> {
     remove_secrets(&mut supervisor);
+    // This process reports readiness. systemd would reject the program's own reports with warnings.
+    supervisor.env_remove(systemd::SOCKET_VARIABLE);
     supervisor.args(["supervise", &std::process::id().to_string()]).args(kind.flags());
     supervisor.arg("--").args(program);
     let shares_group = kind.shares_terminal(Some(getpid()));

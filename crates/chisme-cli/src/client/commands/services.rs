@@ -20,6 +20,7 @@ use crate::config::flags::{RegisterArgs, Target};
 use crate::dns;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+const EXPIRY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs `chisme services`.
 pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
@@ -88,7 +89,8 @@ pub(crate) async fn watch_instances(
 async fn follow(agent: &Client, name: &str, json: bool) -> anyhow::Result<()> {
     let mut events = agent.events().await?;
     let mut printed = None;
-    while next_events(&mut events, MAX_WAIT_TIMEOUT).await?.is_some() {
+    let mut timeout = MAX_WAIT_TIMEOUT;
+    while next_events(&mut events, timeout).await?.is_some() {
         let mut instances = loop {
             match agent.instances(name).await {
                 Err(ClientError::NoAgent { .. } | ClientError::Disconnected(_)) => {
@@ -99,6 +101,9 @@ async fn follow(agent: &Client, name: &str, json: bool) -> anyhow::Result<()> {
                 instances => break instances?,
             }
         };
+        // The agent stops offering a departed member's instance without an event.
+        let has_departed = instances.iter().any(|instance| !instance.member.state.is_up());
+        timeout = if has_departed { EXPIRY_POLL_INTERVAL } else { MAX_WAIT_TIMEOUT };
         // Sort the instances so that the agent's random ordering is not mistaken for a change.
         instances.sort_by_key(|instance| {
             let member = &instance.member;

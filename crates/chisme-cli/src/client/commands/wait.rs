@@ -3,9 +3,11 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use chisme::Service;
 use chisme_terminal::complain;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::api::services::FAILURE_KEY;
 use crate::client::connection::{MAX_WAIT_TIMEOUT, find_agent};
 use crate::config::flags::{Target, WaitArgs};
 
@@ -46,10 +48,32 @@ async fn missing(args: &WaitArgs, target: &Target) -> anyhow::Result<Vec<String>
     if up < args.members {
         missing.push(format!("{up} of {} members are up", args.members));
     }
-    for service in &args.service {
-        if agent.instances(service).await?.is_empty() {
-            missing.push(format!("no instance of {service} is running"));
+    let Some(this_node) = members.iter().find(|member| member.is_local) else {
+        anyhow::bail!("the agent does not list itself as a member");
+    };
+    for name in &args.service {
+        let own: Vec<_> = this_node.services().filter(|one| one.has_name(name)).collect();
+        if !own.is_empty() {
+            missing.extend(own.into_iter().filter_map(why_not_running));
+        } else if args.local {
+            missing.push(format!("{name} is not registered on this node"));
+        } else if !agent.instances(name).await?.iter().any(|one| one.member.state.is_up()) {
+            missing.push(format!("no instance of {name} is running"));
         }
     }
     Ok(missing)
+}
+
+fn why_not_running(service: &Service) -> Option<String> {
+    if service.weight() == 0 {
+        return Some(format!("{} has the weight 0 on this node", service.id()));
+    }
+    if service.status().accepts_requests() {
+        return None;
+    }
+    let problem = format!("{} is {} on this node", service.id(), service.status());
+    match service.metadata().get(FAILURE_KEY) {
+        Some(reason) => Some(format!("{problem} ({reason})")),
+        None => Some(problem),
+    }
 }

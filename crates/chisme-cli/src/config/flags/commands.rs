@@ -152,7 +152,10 @@ pub(crate) enum Command {
     },
     /// Wait until the agent is ready, enough members are up and the given services are running.
     /// Exits with status 1 on timeout.
-    #[command(after_help = "Example:\n  chisme wait --members 3 --service billing --timeout 1m")]
+    #[command(
+        after_help = "Examples:\n  chisme wait --members 3 --service billing --timeout 1m\n  \
+        chisme wait --service billing --local"
+    )]
     Wait(WaitArgs),
     /// Join a peer's cluster. Prints true, or prints false and exits with status 1 (the reason goes
     /// to stderr).
@@ -274,7 +277,8 @@ pub(crate) enum Command {
         #[arg(long, value_name = "DURATION", value_parser = values::duration, conflicts_with = "name")]
         down_for: Option<Duration>,
     },
-    /// Leave the cluster and stop the agent.
+    /// Leave the cluster and stop the agent. Unlike after SIGTERM, other agents drop its services
+    /// at once.
     #[command(after_help = "Example:\n  chisme leave --node node1")]
     Leave,
     /// Show the agent's state, the latest DNS results for its seeds, and rejected traffic.

@@ -62,9 +62,14 @@ pub(crate) struct WaitArgs {
     /// Minimum number of members that must be up, including this node.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) members: usize,
-    /// Service that must have a running instance on some member (repeatable).
+    /// Service that must have a running instance (repeatable). If this agent has instances of the
+    /// service, all of them must be running. Otherwise, an instance on any member is enough.
     #[arg(long, value_name = "NAME", value_parser = values::service_name)]
     pub(crate) service: Vec<String>,
+    /// Do not accept another member's instance: wait until each service is registered on this
+    /// agent, and is running. Use this in a rolling deployment.
+    #[arg(long, requires = "service")]
+    pub(crate) local: bool,
     /// Maximum time to wait.
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = values::duration)]
     pub(crate) timeout: Duration,

@@ -29,7 +29,7 @@ impl From<Health> for CheckStatus {
         match health {
             Health::Passing | Health::Presumed => Self::Passing,
             Health::Warning => Self::Warning,
-            Health::Starting | Health::Critical => Self::Critical,
+            Health::Outdated | Health::Starting | Health::Critical => Self::Critical,
         }
     }
 }

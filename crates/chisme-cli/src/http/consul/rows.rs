@@ -19,9 +19,9 @@ use super::blocking_query::index_of;
 use super::check_status::CheckStatus;
 use super::definition::{EXTRA_PREFIX, TAG_OVERRIDE_KEY, TAGGED_ADDRESSES_KEY};
 use crate::agent::desired::check::Check;
-use crate::agent::desired::record::FAILURE_KEY;
 use crate::agent::desired::state::DesiredState;
 use crate::api::service_tags::tags;
+use crate::api::services::FAILURE_KEY;
 use crate::dns::host_name;
 use crate::http::access::Reader;
 use crate::http::service_entries::{Entry, Exclusion};
@@ -260,13 +260,16 @@ fn metadata(service: &Service) -> BTreeMap<String, String> {
 }
 
 /// Returns the status and output of a member's `serfHealth` check. If the member is down, the check
-/// passes only while this agent is isolated and serving the last known state.
+/// passes only while this agent serves its last known state: during an isolation or a restart.
 pub(super) fn serf_health(member: &Member) -> (CheckStatus, &'static str) {
     if member.state.is_up() {
         return (CheckStatus::Passing, "Agent alive and reachable");
     }
     if member.services().any(|service| service.status().accepts_requests()) {
-        return (CheckStatus::Passing, "Last known state: this agent is cut off");
+        return (
+            CheckStatus::Passing,
+            "Last known state: it is restarting, or this agent is cut off",
+        );
     }
     (CheckStatus::Critical, "Agent not live or unreachable")
 }

@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use hyper::upgrade::OnUpgrade;
 
+use crate::agent::catalog;
 use crate::api::leaders::{CANDIDACY_PROTOCOL, CandidacyRequest, Job};
 #[cfg(test)]
 use crate::api::status::Problem;
@@ -21,10 +22,11 @@ use crate::http::server::upgraded_socket;
     responses((status = 200, description = "The jobs, sorted by name", body = Vec<Job>), Unavailable),
 ))]
 pub(crate) async fn jobs(State(shared): State<HandlerState>) -> Response {
-    if let Err(unavailable) = shared.agent.catalog.listing() {
-        return unavailable.into_response();
+    let cluster = &shared.agent.cluster;
+    if let Err(why) = cluster.readiness() {
+        return catalog::Unavailable::NotReady(why).into_response();
     }
-    let jobs: Vec<Job> = shared.agent.cluster.jobs().into_iter().map(Job::from).collect();
+    let jobs: Vec<Job> = cluster.jobs().into_iter().map(Job::from).collect();
     Json(jobs).into_response()
 }
 

@@ -7,6 +7,7 @@ use axum::{Extension, Json};
 use chisme::internal::{ClusterExt, Seed};
 use chisme::{MemberState, NodeName, Snapshot};
 
+use crate::agent::desired::state::Departure;
 use crate::api::json;
 use crate::api::member_names;
 use crate::api::members::{
@@ -177,6 +178,8 @@ pub(crate) async fn refresh(State(shared): State<HandlerState>) -> Response {
 }
 
 /// Leave the cluster and stop the agent.
+///
+/// Unlike after SIGTERM, the other agents do not expect a restart, and drop its services at once.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/leave", responses(Done, Forbidden),))]
 pub(crate) async fn leave(
     State(shared): State<HandlerState>,
@@ -184,7 +187,7 @@ pub(crate) async fn leave(
 ) -> Json<()> {
     tracing::info!("leaving the cluster: requested from {}", connection.source);
     // Spawn a task so that the leave completes even if the client disconnects.
-    _ = tokio::spawn(async move { shared.agent.leave().await }).await;
+    _ = tokio::spawn(async move { shared.agent.leave(Departure::ForGood).await }).await;
     Json(())
 }
 

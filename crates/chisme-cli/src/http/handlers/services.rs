@@ -1,14 +1,15 @@
 //! Lists the cluster's services, and registers, drains and deregisters local services.
 
+use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use rand::seq::SliceRandom;
 
-use crate::agent::desired::change::{Change, StatusLifetime};
+use crate::agent::desired::change::{Change, Refusal, StatusLifetime};
 use crate::api::health_check::CheckTarget;
 use crate::api::json;
-use crate::api::services::{Holder, ServiceSpec, StatusChange};
+use crate::api::services::{Holder, ServiceHealth, ServiceSpec, StatusChange};
 use crate::http::access::Access;
 use crate::http::errors::{changed, invalid, problem};
 use crate::http::extract::{HandlerState, JsonBody, NoFilter};
@@ -40,8 +41,8 @@ pub(crate) async fn services(State(shared): State<HandlerState>, _: NoFilter) ->
 ///
 /// Suspected and unreachable instances are left out, unless they are more than half, and `--prefer`
 /// applies. Local instances come first, then the others in random order. While the agent is
-/// joining, the status is 503. While it is cut off, the response has the last known instances
-/// if there are no others.
+/// joining, the status is 503. If there are no other instances, the response has the last known
+/// ones while this agent is cut off, and those whose agent is restarting.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/instances/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes.")),
@@ -64,6 +65,25 @@ pub(crate) async fn instances(
     list(&shared.agent.cluster, snapshot, instances, |_, instance| {
         Some(json::Instance::from(instance))
     })
+}
+
+/// Show whether the checks of a service on this node pass.
+///
+/// With a holder, the response is about that program, even while an older version is published.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/services/{name}",
+    params(("name" = String, Path, description = "The instance ID, which defaults to the service name. It may contain slashes."), Holder),
+    responses((status = 200, description = "The failing checks", body = ServiceHealth), NotFound),
+))]
+pub(crate) async fn health(
+    State(shared): State<HandlerState>,
+    Path(name): Path<String>,
+    Query(Holder { holder }): Query<Holder>,
+) -> Response {
+    match shared.agent.registry.state().failing_checks(&name, holder.as_deref()) {
+        Some(failing_checks) => Json(ServiceHealth { failing_checks }).into_response(),
+        None => problem(StatusCode::NOT_FOUND, Refusal::not_registered(&name).to_string()),
+    }
 }
 
 /// Register a service on this node, or replace it.

@@ -49,6 +49,7 @@ use crate::api::status::Problem;
         messages::publish,
         services::services,
         services::instances,
+        services::health,
         services::register,
         services::set_status,
         services::deregister,

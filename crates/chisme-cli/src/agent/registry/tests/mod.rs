@@ -23,7 +23,7 @@ use super::restore::restore;
 use super::store::{SaveError, Store};
 use crate::agent::desired::change::{Change, NewCheck, OtherChecks, Scope, StatusLifetime};
 use crate::agent::desired::check::{CheckDefinition, CheckKind, CheckResult, Health};
-use crate::agent::desired::state::DesiredState;
+use crate::agent::desired::state::{Departure, DesiredState};
 use crate::agent::desired::step::{Revision, RunTime};
 use crate::api::health_check::{CheckPlan, CheckTarget};
 use crate::api::services::ServiceSpec;
@@ -224,7 +224,7 @@ impl Run {
             }
             Action::Leave => {
                 self.model.is_leaving = true;
-                self.agent.state.leave();
+                self.agent.state.leave(Departure::MayReturn);
             }
             Action::Restart(file) => {
                 self.file = file.unwrap_or_else(|| self.file.clone());

@@ -47,7 +47,7 @@ impl Model {
             ServiceStatus::Paused
         } else if has(Health::Critical) {
             ServiceStatus::Failing
-        } else if has(Health::Starting) {
+        } else if has(Health::Starting) || has(Health::Outdated) {
             ServiceStatus::Starting
         } else if has(Health::Warning) {
             ServiceStatus::Warning
@@ -61,6 +61,7 @@ impl Model {
         if self.is_leaving {
             return None;
         }
+        let paused = self.paused();
         match *request {
             Request::SetZone(zone) => self.zone = zone,
             Request::Register(id, definition) => self.register(id, definition, Source::Request),
@@ -92,7 +93,33 @@ impl Model {
             Request::EndMaintenance(id) => _ = self.maintenance.remove(id),
             Request::Reload(ref file) => self.reload(file),
         }
+        self.end_pauses(&paused);
         Some(())
+    }
+
+    /// Returns the services that are drained or in maintenance.
+    fn paused(&self) -> BTreeSet<Id> {
+        let mut paused = self.maintenance.clone();
+        paused.remove(NODE);
+        for (id, service) in &self.services {
+            if service.wanted == ServiceStatus::Draining || self.maintenance.contains(NODE) {
+                paused.insert(id);
+            }
+        }
+        paused
+    }
+
+    /// Discards the good results of everything that was paused, and no longer is.
+    fn end_pauses(&mut self, paused: &BTreeSet<Id>) {
+        for id in paused.difference(&self.paused()) {
+            let probe = self.services.get_mut(id).and_then(|service| service.probe.as_mut());
+            let ttl = self.ttls.get_mut(id).map(|(health, _)| health);
+            for health in probe.into_iter().chain(ttl) {
+                if matches!(health, Health::Passing | Health::Presumed | Health::Warning) {
+                    *health = Health::Outdated;
+                }
+            }
+        }
     }
 
     fn register(&mut self, id: Id, definition: Definition, source: Source) {
@@ -168,9 +195,13 @@ impl Model {
 
     /// Models loading an outdated state file, which makes all passing checks critical.
     pub(super) fn forget_results(&mut self) {
+        self.fail_checks_with(&[Health::Passing, Health::Warning]);
+    }
+
+    fn fail_checks_with(&mut self, results: &[Health]) {
         let probes = self.services.values_mut().filter_map(|service| service.probe.as_mut());
         for health in probes.chain(self.ttls.values_mut().map(|(health, _)| health)) {
-            if matches!(health, Health::Passing | Health::Warning) {
+            if results.contains(health) {
                 *health = Health::Critical;
             }
         }
@@ -190,6 +221,8 @@ impl Model {
 
     pub(super) fn restart(&mut self, file: &File) {
         self.is_leaving = false;
+        self.fail_checks_with(&[Health::Outdated]);
+        let paused = self.paused();
         self.reload(file);
         for (_, left) in self.ttls.values_mut() {
             *left = TTL;
@@ -198,10 +231,17 @@ impl Model {
             if let Source::Lease(left) = &mut service.source {
                 *left = TTL;
             }
-            // Presumed health does not survive a restart, so the probe has to pass again.
-            if service.probe == Some(Health::Presumed) {
-                service.probe = Some(Health::Starting);
-            }
+            service.require_real_result();
+        }
+        self.end_pauses(&paused);
+    }
+}
+
+impl ModelService {
+    /// Presumed health does not survive a restart, so the probe has to pass again.
+    fn require_real_result(&mut self) {
+        if self.probe == Some(Health::Presumed) {
+            self.probe = Some(Health::Starting);
         }
     }
 }
