@@ -18,6 +18,24 @@ groups:
           severity: critical
         annotations:
           summary: "The agent {{ $labels.instance }} is not ready: see `chisme status`"
+      # An agent that has left is no target any more, so `up == 0` misses a host that does not come
+      # back from a reboot. Give hosts that come and go the label autoscaled="true".
+      - alert: ChismeAgentGone
+        expr: >
+          max by (job, instance) (max_over_time(chisme_ready{autoscaled!="true"}[1d]))
+          unless on (job, instance) chisme_ready
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The agent {{ $labels.instance }} has gone, and has not come back"
+      - alert: ChismeLongMaintenance
+        expr: chisme_maintenance == 1
+        for: 6h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is still in maintenance: see `chisme status`"
       # A service that does not come up after a reboot stays `starting`.
       - alert: ChismeInstanceFailing
         expr: sum without (status) (chisme_local_services{status=~"failing|starting"}) > 0
@@ -25,7 +43,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.service_name }} does not pass its checks on {{ $labels.instance }}: see the agent's log"
+          summary: "{{ $labels.service_name }} does not pass its checks on {{ $labels.instance }}: see `chisme status`"
       # The range keeps the alert firing for an hour after the last instance has disappeared.
       - alert: ChismeServiceDown
         expr: >

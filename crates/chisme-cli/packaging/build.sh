@@ -32,6 +32,10 @@ build_binary() {
     if libc=$(getconf GNU_LIBC_VERSION 2>/dev/null) && printf 'glibc 2.36\n%s\n' "$libc" | sort -CV; then
         flags+=" -C link-arg=-Wl,-z,pack-relative-relocs"
     fi
+    # Merge identical functions and strings. That needs LLD, which Rust 1.90 and later use here.
+    if [ "$host" = x86_64-unknown-linux-gnu ] && printf 'rustc 1.90\n%s\n' "$(rustc --version)" | sort -CV; then
+        flags+=" -C link-arg=-Wl,--icf=all,-O2"
+    fi
     install_tool cargo-auditable@0.7.7
     # Pass --target to keep RUSTFLAGS away from build scripts and proc macros, which cannot be
     # static.

@@ -1,6 +1,7 @@
 //! Parses the command line and dispatches to the subcommand.
 
 use std::ffi::OsString;
+use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use anyhow::Context;
 use chisme::ServiceStatus;
 use chisme_terminal::{complain, exit_code, out};
 use clap::FromArgMatches;
+use tracing::Level;
 
 use crate::api::messages::PublishRequest;
 use crate::api::services::StatusChange;
@@ -23,6 +25,7 @@ use crate::config::flags::{
 use crate::config::settings::origin::Sources;
 use crate::demo;
 use crate::lifecycle::{check_config, start};
+use crate::logging::journal;
 use crate::process::pid1;
 use crate::process::supervisor::{self, Program};
 
@@ -43,7 +46,12 @@ pub fn main() -> ExitCode {
     {
         return status;
     }
-    exit_code(dispatch(command, &target, &argv))
+    let ended = dispatch(command, &target, &argv);
+    if ended.is_err() && journal::has_stderr() {
+        // Begin the line that `exit_code` completes.
+        _ = std::io::stderr().write_all(journal::prefix(Level::ERROR).as_bytes());
+    }
+    exit_code(ended)
 }
 
 fn dispatch(command: Command, target: &Target, argv: &[OsString]) -> anyhow::Result<ExitCode> {

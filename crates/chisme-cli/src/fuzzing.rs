@@ -149,8 +149,14 @@ pub(crate) fn agent_state(cluster: Cluster, dir: &Path, retention: Retention) ->
     let resolver = ResolverSettings::with_nameservers(vec![NO_NAME_SERVER]);
     let dialer = Dialer::new(Resolver::new(resolver));
     let files = StateFiles { in_runtime_dir: dir.join("state"), in_data_dir: None };
-    let registry =
-        Registry::start(cluster.clone(), DesiredState::default(), files, dialer).expect("a thread");
+    let registry = Registry::start(
+        cluster.clone(),
+        DesiredState::default(),
+        files,
+        dialer,
+        std::time::Duration::MAX,
+    )
+    .expect("a thread");
     let setup = Setup {
         cluster_name: "default".to_owned(),
         started: Instant::now(),

@@ -5,6 +5,8 @@ use std::io::{IsTerminal, Write};
 
 use tabwriter::TabWriter;
 
+const EMPTY_CELL: &str = "-";
+
 /// Returns whether stdout is a terminal on which text can be overwritten.
 pub fn stdout_is_live() -> bool {
     let dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
@@ -54,43 +56,104 @@ impl Colour {
 }
 
 /// A table without borders, which other programs can parse.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Table {
     has_colours: bool,
-    /// The rows so far, as lines of tab-separated cells.
-    text: String,
+    titles: Vec<Cell>,
+    rows: Vec<Row>,
+}
+
+#[derive(Clone, Debug)]
+struct Row {
+    cells: Vec<Cell>,
+    /// The lines below the row, with the cells that did not fit into it.
+    details: Vec<String>,
 }
 
 impl Table {
     /// Creates a table with the given column headers.
     pub fn new(has_colours: bool, titles: &[&str]) -> Self {
-        Self { has_colours, text: titles.join("\t") + "\n" }
+        let titles = titles.iter().map(|&title| title.into()).collect();
+        Self { has_colours, titles, rows: Vec::new() }
     }
 
     /// Adds a row. Control characters are escaped, because text from another host could otherwise
     /// manipulate the terminal.
     pub fn add_row(&mut self, cells: impl IntoIterator<Item = Cell>) {
-        for (column, cell) in cells.into_iter().enumerate() {
-            if column > 0 {
-                self.text.push('\t');
-            }
-            let shown = escape_controls(&cell.text);
-            match cell.colour {
-                Some(colour) if self.has_colours => self.text.push_str(&colour.paint(&shown)),
-                _ => self.text.push_str(&shown),
+        let mut cells: Vec<Cell> = cells.into_iter().collect();
+        cells.resize(self.titles.len(), "".into());
+        for cell in &mut cells {
+            cell.text = escape_controls(&cell.text);
+        }
+        self.rows.push(Row { cells, details: Vec::new() });
+    }
+
+    /// Removes the columns that are empty in all rows. A dash takes the place of any other empty
+    /// cell, so that scripts can split rows on whitespace. A table without rows keeps its headers.
+    #[must_use]
+    pub fn without_empty_columns(mut self) -> Self {
+        for column in (0..self.titles.len()).rev() {
+            let is_empty = self.rows.iter().all(|row| row.cells[column].text.is_empty());
+            if is_empty && !self.rows.is_empty() {
+                self.remove_column(column);
             }
         }
-        self.text.push('\n');
+        for cell in self.rows.iter_mut().flat_map(|row| &mut row.cells) {
+            if cell.text.is_empty() {
+                cell.text = EMPTY_CELL.to_owned();
+            }
+        }
+        self
+    }
+
+    /// Moves the columns with these titles, one after the other, to lines below their rows, until
+    /// the rows are at most `width` characters long. A terminal would otherwise wrap the rows.
+    #[must_use]
+    pub fn fitted(mut self, width: usize, movable: &[&str]) -> Self {
+        for title in movable {
+            if self.aligned(false).iter().all(|line| line.chars().count() <= width) {
+                break;
+            }
+            let Some(column) = self.titles.iter().position(|one| one.text == *title) else {
+                continue;
+            };
+            for row in self.rows.iter_mut().filter(|row| row.cells[column].text != EMPTY_CELL) {
+                let text = &row.cells[column].text;
+                row.details.insert(0, format!("  {}: {text}", title.to_lowercase()));
+            }
+            self.remove_column(column);
+        }
+        self
     }
 
     /// Renders the table with aligned columns and no trailing newline.
     pub fn render(&self) -> String {
+        let mut aligned = self.aligned(self.has_colours).into_iter();
+        let mut lines: Vec<String> = aligned.next().into_iter().collect();
+        for (line, row) in aligned.zip(&self.rows) {
+            lines.push(line);
+            lines.extend_from_slice(&row.details);
+        }
+        lines.join("\n")
+    }
+
+    fn remove_column(&mut self, column: usize) {
+        self.titles.remove(column);
+        for row in &mut self.rows {
+            row.cells.remove(column);
+        }
+    }
+
+    /// Returns the header, and one line for each row.
+    fn aligned(&self, has_colours: bool) -> Vec<String> {
         let mut aligned = TabWriter::new(Vec::new()).ansi(true);
-        aligned.write_all(self.text.as_bytes()).expect("memory can be written");
+        for cells in std::iter::once(&self.titles).chain(self.rows.iter().map(|row| &row.cells)) {
+            let texts: Vec<String> = cells.iter().map(|cell| cell.shown(has_colours)).collect();
+            writeln!(aligned, "{}", texts.join("\t")).expect("memory can be written");
+        }
         let aligned = aligned.into_inner().expect("memory can be written");
         let aligned = String::from_utf8(aligned).expect("the table is valid UTF-8");
-        let lines: Vec<&str> = aligned.lines().map(str::trim_end).collect();
-        lines.join("\n")
+        aligned.lines().map(|line| line.trim_end().to_owned()).collect()
     }
 }
 
@@ -105,6 +168,13 @@ impl Cell {
     /// Creates a cell. `colour` applies only if the table has colours enabled.
     pub fn new(text: impl Into<String>, colour: Option<Colour>) -> Self {
         Self { text: text.into(), colour }
+    }
+
+    fn shown(&self, has_colours: bool) -> String {
+        match self.colour {
+            Some(colour) if has_colours => colour.paint(&self.text),
+            _ => self.text.clone(),
+        }
     }
 }
 
@@ -124,7 +194,9 @@ impl From<&str> for Cell {
 pub fn escape_controls(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
-        if character.is_control() {
+        // These reverse the direction of the text that follows.
+        let is_bidi = matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        if character.is_control() || is_bidi {
             shown.extend(character.escape_default());
         } else {
             shown.push(character);
@@ -152,6 +224,18 @@ mod tests {
              ñ       suspect"
         );
         assert_eq!(rows(true), rows(false).replace("up", "\x1b[32mup\x1b[0m"));
+    }
+
+    #[test]
+    fn empty_columns_go_and_wide_ones_move_below_their_rows() {
+        let mut table = Table::new(false, &["NAME", "VERSION", "REASON", "TAGS"]);
+        table.add_row(["a".into(), "".into(), "refused".into(), "blue,green".into()]);
+        table.add_row(["b".into(), "".into(), "".into(), "".into()]);
+        let table = table.without_empty_columns();
+        let fitted = |width| table.clone().fitted(width, &["TAGS", "REASON"]).render();
+        assert_eq!(fitted(25), "NAME  REASON   TAGS\na     refused  blue,green\nb     -        -");
+        assert_eq!(fitted(24), "NAME  REASON\na     refused\n  tags: blue,green\nb     -");
+        assert_eq!(fitted(12), "NAME\na\n  reason: refused\n  tags: blue,green\nb");
     }
 
     #[test]

@@ -50,7 +50,7 @@ tests:
         alertname: ChismeInstanceFailing
         exp_alerts:
           - exp_labels: { service_name: db, instance: a, severity: warning }
-            exp_annotations: { summary: "db does not pass its checks on a: see the agent's log" }
+            exp_annotations: { summary: "db does not pass its checks on a: see `chisme status`" }
       - { eval_time: 8m, alertname: ChismeServiceDown }
       - eval_time: 10m
         alertname: ChismeServiceDown
@@ -58,3 +58,25 @@ tests:
           - exp_labels: { service_name: db, severity: critical }
             exp_annotations: { summary: "db has no running instance: see `chisme services`" }
       - { eval_time: 80m, alertname: ChismeServiceDown }
+  - interval: 1m
+    input_series:
+      - { series: 'chisme_ready{instance="gone"}', values: 1 1 stale }
+      - { series: 'chisme_ready{instance="rebooted"}', values: 1 1 stale _x5 1+0x400 }
+      - { series: 'chisme_ready{instance="scaled",autoscaled="true"}', values: 1 1 stale }
+      # A changed tag gives the same agent another series.
+      - { series: 'chisme_ready{instance="moved",zone="a"}', values: 1 1 stale }
+      - { series: 'chisme_ready{instance="moved",zone="b"}', values: _ _ 1+0x400 }
+      - { series: 'chisme_maintenance{instance="rebooted"}', values: 0 1+0x400 }
+    alert_rule_test:
+      - { eval_time: 16m, alertname: ChismeAgentGone }
+      - eval_time: 17m
+        alertname: ChismeAgentGone
+        exp_alerts:
+          - exp_labels: { instance: gone, severity: warning }
+            exp_annotations: { summary: "The agent gone has gone, and has not come back" }
+      - { eval_time: 6h, alertname: ChismeLongMaintenance }
+      - eval_time: 6h1m
+        alertname: ChismeLongMaintenance
+        exp_alerts:
+          - exp_labels: { instance: rebooted, severity: warning }
+            exp_annotations: { summary: "rebooted is still in maintenance: see `chisme status`" }

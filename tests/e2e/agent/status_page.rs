@@ -55,6 +55,25 @@ fn page_shows_a_partition_while_it_lasts() {
     assert_eq!(browser.errors(), [Value::Null; 0]);
 }
 
+#[test]
+#[ignore = "needs root, ip and Chromium"]
+fn page_hides_empty_cards_and_does_not_take_maintenance_for_a_fault() {
+    let net = Net::build(1);
+    let spec = Spec::named("n1").on(net.host(1)).no_seeds().cookie(&"5a".repeat(32));
+    let agent = spec.args(&["--http", "127.0.0.1:4780"]).start_ready();
+    agent.run(&["services", "register", "web", "--port", "80"]).expect_success();
+    let mut browser = Browser::open(net.host(1).command("sh"), "http://127.0.0.1:4780/");
+    browser.expect("1 of 1 healthy, 1 without a check");
+    let titles = "[...document.querySelectorAll('section:not([hidden]) h2, #members th')] \
+         .map(title => title.firstChild.textContent.trim()).join()";
+    assert_eq!(browser.eval(titles), "Members,Name,State,For,Address,Services,Recent events");
+
+    agent.run(&["maintenance", "on", "--reason", "disk swap"]).expect_success();
+    browser.expect("n1@chisme.test (disk swap)");
+    assert_eq!(browser.eval("document.querySelectorAll('.alert, .down, .failing').length"), 0);
+    assert_eq!(browser.errors(), [Value::Null; 0]);
+}
+
 /// Starts 60 agents with five services each. The last ten run on the second host.
 fn large_cluster(net: &Net) -> Vec<Agent> {
     let dir = temp_dir();
@@ -89,7 +108,8 @@ fn first_screen_of_a_large_cluster_shows_what_is_wrong() {
     );
 
     net.partition(&[1], &[2]);
-    browser.expect("10 members down, 50 services without a healthy instance");
+    browser.expect("10 members down: n50@chisme.test, ");
+    browser.expect("50 services without a healthy instance: s50-0, s50-1, s50-2 and 47 more");
     for (first_row, text) in
         [("#members tbody tr", "down"), ("#services summary", "0 of 1 healthy")]
     {

@@ -45,7 +45,7 @@ fn down_reason_appears_in_log_cli_api_and_metrics() {
     assert!(!survivor.log().contains("reported_by"), "{}", survivor.log());
     let table = survivor.run(&["members"]).expect_success();
     let row = table.lines().find(|row| row.starts_with(&victim.name)).expect("a row");
-    assert!(row.ends_with("  the process exited"), "{table}");
+    assert!(row.contains("  down   the process exited  "), "{table}");
     let members = chisme_json(survivor.dir(), &["members", "--json"]);
     let cause = cause_of(&members, &victim.name);
     assert_eq!(cause["reason"], "process_exited");

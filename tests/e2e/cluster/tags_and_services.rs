@@ -68,7 +68,7 @@ fn register_drain_and_remove(pair: &Pair) {
     let rows = chisme_json(pair.dir(1), &["services", "--json"]);
     let service = json!({
         "name": "billing", "version": "2.3", "port": 8080, "status": "running", "weight": 3,
-        "metadata": { "proto": "grpc" }, "id": "billing", "tags": [],
+        "metadata": { "proto": "grpc" }, "id": "billing", "tags": [], "unchecked": true,
     });
     assert_eq!((&rows[0]["service"], &rows[0]["local"]), (&service, &json!(false)));
     assert_eq!(pair.observed()["services"], json!([service]));

@@ -2,14 +2,17 @@
 
 mod agent_restart;
 mod consul_api;
+mod consul_files;
 mod consul_registration;
 mod deployment;
 mod dns_server;
 mod fixtures;
+mod hangs;
 mod health_checks;
 mod outages;
 mod prometheus;
 mod published_address;
+mod reasons;
 mod reboot;
 mod registration;
 mod run_command;

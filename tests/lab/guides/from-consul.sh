@@ -21,7 +21,7 @@ eventually() {
 }
 
 start_agent() {
-    "$CHISME" agent --config agent.toml --sname agent@host --bind 127.0.0.1:4747 --runtime-dir run 2>>chisme.log &
+    "$CHISME" agent --config etc --sname agent@host --bind 127.0.0.1:4747 --runtime-dir run 2>>chisme.log &
     agent=$!
     eventually quietly "$CHISME" status --runtime-dir run
 }
@@ -34,17 +34,21 @@ CHISME_COOKIE=$(od -An -tx1 -N32 /dev/urandom | tr -d ' \n')
 export CHISME_COOKIE HOME=$dir
 
 cat >billing.json <<'END'
-{ "service": { "name": "billing", "port": 9000, "check": { "tcp": "127.0.0.1:9000", "interval": "1s" } } }
+{
+  "service": { "name": "billing", "port": 9000 },
+  "check": { "name": "up", "service_id": "billing", "args": ["curl", "-fs", "127.0.0.1:9000"], "interval": "1s" }
+}
 END
 python3 -m http.server --bind 127.0.0.1 9000 >billing.log 2>&1 &
 billing=$!
-consul agent -dev -node host -config-file billing.json >consul.log 2>&1 &
+consul agent -dev -node host -enable-local-script-checks -config-file billing.json >consul.log 2>&1 &
 consul=$!
 eventually quietly consul catalog services
 
-recipe 'cluster = ' | sed "s#/var/lib#$dir#" >agent.toml
+mkdir etc
+recipe 'cluster = ' | sed "s#/var/lib#$dir#" >etc/agent.toml
 start_agent
-recipe 'consul services register' | sh -e
+recipe 'sudo install' | sed "s#^sudo chisme#$CHISME --runtime-dir run#; s#^sudo##; s#-o chisme##; s#/etc/consul.d/##; s#/etc/chisme#etc#" | sh -e
 eventually both_list_billing
 # A reboot empties the runtime directory.
 kill "$agent"

@@ -102,6 +102,7 @@ eventually is_offered db
 eventually is_offered cache
 on one chisme services register home --port 1 --check 'exec:ls /home'
 eventually prints "'/home': Permission denied" on one journalctl --unit chisme
+expect prints "'/home': Permission denied" on one chisme status
 on one chisme services deregister home
 echo "ok: script checks see other users' processes from the sandbox, and DNS answers on port 53"
 
@@ -178,6 +179,8 @@ echo "ok: a reboot keeps registrations, tags, drains and maintenance"
 on one systemctl disable billing
 docker kill "$name-one"
 eventually prints 'node@one is down' on two journalctl --unit chisme-events
+expect prints 'member down' on two journalctl --unit chisme --priority warning
+expect not prints 'member up' on two journalctl --unit chisme --priority warning
 docker start "$name-one"
 eventually sees 'cache starting db starting mail draining'
 expect prints 'billing is deregistered: its lease has ended with the reboot' on one journalctl --unit chisme

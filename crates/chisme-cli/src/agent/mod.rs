@@ -4,6 +4,7 @@ pub(crate) mod candidacies; // leader election for client programs
 pub(crate) mod catalog; // the cluster's services, as DNS and the API serve them
 pub(crate) mod checks; // runs health checks
 pub(crate) mod clock; // timeouts that exclude freezes
+pub(crate) mod consul; // Consul's definitions of services and checks
 pub(crate) mod cookies; // key rotation through cookie files
 pub(crate) mod desired; // this node's tags, services and health checks, without I/O
 pub(crate) mod registry; // owns that state, and publishes and saves it

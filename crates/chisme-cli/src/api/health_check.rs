@@ -24,7 +24,8 @@ const MAX_GRPC_SERVICE_BYTES: usize = 127;
 pub(crate) enum CheckTarget {
     /// Passes if an HTTP request succeeds.
     Http(Uri),
-    /// Passes if the service accepts a TCP connection on its published address and port.
+    /// Passes if the service accepts a TCP connection on its published address and port, and does
+    /// not hang.
     Port,
     /// Passes if a TCP connection to `HOST:PORT` succeeds.
     Tcp(String),
@@ -48,14 +49,13 @@ pub(crate) struct CheckPlan {
     /// `exec:COMMAND`. The API accepts `exec:` on the Unix socket only.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) target: CheckTarget,
-    /// The maximum time from a successful check to the end of the next check. A failure is detected
-    /// within this time, even if the service hangs. Detection can take longer if `timeout` is more
-    /// than half the interval.
+    /// The maximum time from a successful check to the end of the next check. A check that fails
+    /// or gets no response does so within this time, unless `timeout` is more than half the
+    /// interval.
     #[serde(default = "two_seconds", with = "super::formats::duration")]
     #[cfg_attr(test, schema(value_type = String, default = "2s"))]
     pub(crate) interval: Duration,
-    /// How long a check may take before it fails. Default: 1s, or half the interval if that is
-    /// shorter.
+    /// How long a check may take before it fails. Default: half the interval, and at most 10s.
     #[serde(
         default,
         with = "super::formats::duration::optional",

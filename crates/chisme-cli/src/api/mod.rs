@@ -13,6 +13,7 @@ pub(crate) mod json;
 pub(crate) mod json_lines;
 pub(crate) mod keys;
 pub(crate) mod leaders;
+pub(crate) mod maintenance;
 pub(crate) mod member_names;
 pub(crate) mod members;
 pub(crate) mod messages;

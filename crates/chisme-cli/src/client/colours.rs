@@ -1,9 +1,10 @@
 //! Terminal colours for states and events.
 
-use chisme::{Member, Reachability};
+use chisme::{Member, MemberState, Reachability};
 use chisme_terminal::{Cell, Colour};
 
 use crate::api::events::EventKind;
+use crate::api::maintenance;
 
 /// Returns a table cell with a member's state. The cell also notes if the member is busy or
 /// unreachable, or if its record is unknown.
@@ -17,6 +18,9 @@ pub(crate) fn member_state(member: &Member) -> Cell {
     }
     if member.state.is_up() && !member.is_record_known {
         return Cell::new(format!("{name}, record unknown"), Some(Colour::Yellow));
+    }
+    if member.state == MemberState::Alive && maintenance::reason(member).is_some() {
+        return Cell::new(name, Some(Colour::Grey));
     }
     state(name)
 }

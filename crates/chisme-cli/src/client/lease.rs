@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use super::connection::{Client, ClientError, exit_status, find_agent};
 use super::startup::{POLL_INTERVAL, Startup};
-use super::stdio::notice;
+use super::stdio::{notice, warn};
 use crate::api::services::{ServiceSpec, StatusChange};
 use crate::config::flags::Target;
 
@@ -66,7 +66,7 @@ impl<'a> Registration<'a> {
                 if problem.is_empty() {
                     notice(&format!("{} is now registered", self.name));
                 } else {
-                    notice(&format!("{} is not registered: {problem}", self.name));
+                    warn(&format!("{} is not registered: {problem}", self.name));
                 }
                 printed_problem = problem;
             }

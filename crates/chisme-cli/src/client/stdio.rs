@@ -8,6 +8,9 @@ use chisme_terminal::complain;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use tokio::sync::oneshot;
+use tracing::Level;
+
+use crate::logging::journal;
 
 /// The capacity of the message queue. Messages are dropped when the queue is full.
 const MAX_WAITING: usize = 64;
@@ -26,6 +29,12 @@ static MESSAGES: LazyLock<SyncSender<String>> = LazyLock::new(|| {
 /// the shutdown of a program.
 pub(super) fn notice(message: &str) {
     _ = MESSAGES.try_send(message.to_owned());
+}
+
+/// Like [`notice`], but the journal files the message as a warning.
+pub(super) fn warn(message: &str) {
+    let prefix = if journal::has_stderr() { journal::prefix(Level::WARN) } else { "" };
+    notice(&format!("{prefix}{message}"));
 }
 
 /// Waits until the reader of stdout closes the pipe, so that an idle streaming command can exit.

@@ -1,12 +1,17 @@
 //! Renders the member and service tables for `members`, `services`, `instances` and `watch`.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use chisme::internal::MemberExt;
-use chisme::{Instance, Member, MemberState};
+use chisme::{Instance, Member, MemberState, ServiceStatus};
+use chisme_proto::is_unchecked;
 use chisme_terminal::Table;
+use rustix::termios::tcgetwinsize;
 
 use super::colours;
+use crate::api::maintenance;
+use crate::api::services::FAILURE_KEY;
 
 /// Whether the member table has a TAGS column.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -15,21 +20,14 @@ pub(super) enum Tags {
     Hidden,
 }
 
-/// Renders one row per member. The REASON column appears only if a member is down.
+/// Renders one row per member.
 pub(super) fn member_table(
     members: &[Member],
     tags: Tags,
     now: SystemTime,
     has_colours: bool,
 ) -> String {
-    let mut titles = vec!["NAME", "ADDRESS", "STATE", "SINCE", "FAMILY", "RTT"];
-    if tags == Tags::Shown {
-        titles.push("TAGS");
-    }
-    let has_reasons = members.iter().any(|member| member.down_cause.is_some());
-    if has_reasons {
-        titles.push("REASON");
-    }
+    let titles = ["NAME", "ADDRESS", "STATE", "REASON", "SINCE", "FAMILY", "RTT", "TAGS"];
     let mut table = Table::new(has_colours, &titles);
     for member in members {
         let name = if member.is_local {
@@ -38,38 +36,39 @@ pub(super) fn member_table(
             member.name.to_string()
         };
         let addrs: Vec<String> = member.addrs().map(|addr| addr.to_string()).collect();
-        let rtt = match member.rtt() {
-            Some(rtt) => milliseconds(rtt),
-            None => String::new(),
+        let mut reasons = Vec::new();
+        reasons.extend(member.down_cause.as_ref().map(ToString::to_string));
+        reasons.extend(maintenance::reason(member).map(maintenance::describe));
+        let tags = match tags {
+            Tags::Shown => pairs(&maintenance::other_tags(member)).join(","),
+            Tags::Hidden => String::new(),
         };
-        let mut row = vec![
+        table.add_row([
             name.into(),
-            or_dash(addrs.join(" ")).into(),
+            addrs.join(" ").into(),
             colours::member_state(member),
+            reasons.join("; ").into(),
             age(now.duration_since(member.since).unwrap_or_default()).into(),
             member.family().into(),
-            or_dash(rtt).into(),
-        ];
-        if tags == Tags::Shown {
-            row.push(or_dash(pairs(member.tags()).join(",")).into());
-        }
-        match &member.down_cause {
-            Some(cause) => row.push(cause.to_string().into()),
-            None if has_reasons => row.push("-".into()),
-            None => {}
-        }
-        table.add_row(row);
+            member.rtt().map(milliseconds).unwrap_or_default().into(),
+            tags.into(),
+        ]);
     }
-    table.render()
+    render(table, &["TAGS", "REASON"])
 }
 
-fn pairs(tags: &chisme::Tags) -> Vec<String> {
-    tags.iter().map(|(key, value)| format!("{key}={value}")).collect()
+/// Renders a table without its empty columns. If it is too wide for the terminal, the `movable`
+/// columns go below their rows. A pipe gets one line for each row.
+pub(super) fn render(table: Table, movable: &[&str]) -> String {
+    let table = table.without_empty_columns();
+    match tcgetwinsize(std::io::stdout()) {
+        Ok(size) if size.ws_col > 0 => table.fitted(size.ws_col.into(), movable).render(),
+        _ => table.render(),
+    }
 }
 
-/// Replaces an empty cell with a dash so that scripts can split rows on whitespace.
-pub(super) fn or_dash(text: String) -> String {
-    if text.is_empty() { "-".to_owned() } else { text }
+fn pairs(map: &BTreeMap<String, String>) -> Vec<String> {
+    map.iter().map(|(key, value)| format!("{key}={value}")).collect()
 }
 
 /// Formats a round-trip time in milliseconds.
@@ -86,7 +85,12 @@ pub(super) fn age(age: Duration) -> String {
 
 /// Renders one row per service instance.
 pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String {
-    let titles = ["SERVICE", "NODE", "ADDRESS", "STATUS", "VERSION", "WEIGHT", "TAGS", "METADATA"];
+    let titles =
+        ["SERVICE", "NODE", "ADDRESS", "STATUS", "REASON", "VERSION", "WEIGHT", "TAGS", "METADATA"];
+    if instances.is_empty() {
+        return Table::new(has_colours, &["SERVICE", "NODE", "ADDRESS", "STATUS"]).render();
+    }
+    let has_weights = instances.iter().any(|instance| instance.service.weight() != 1);
     let mut table = Table::new(has_colours, &titles);
     for instance in instances {
         let Instance { member, service, .. } = instance;
@@ -113,18 +117,36 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
         if service.id() != service.name() {
             name += &format!(" ({})", service.id());
         }
+        let mut metadata = service.metadata().to_map();
+        if service.status() != ServiceStatus::Running {
+            metadata.remove(FAILURE_KEY);
+        }
+        let weight = if has_weights { service.weight().to_string() } else { String::new() };
         table.add_row([
             name.into(),
             node.into(),
-            or_dash(addrs.join(" ")).into(),
+            addrs.join(" ").into(),
             colours::state(service.status().as_str()),
-            or_dash(service.version().unwrap_or_default().to_owned()).into(),
-            service.weight().to_string().into(),
-            or_dash(service.tags().join(",")).into(),
-            or_dash(pairs(service.metadata()).join(" ")).into(),
+            reasons(instance).join("; ").into(),
+            service.version().unwrap_or_default().into(),
+            weight.into(),
+            service.tags().join(",").into(),
+            pairs(&metadata).join(" ").into(),
         ]);
     }
-    table.render()
+    render(table, &["METADATA", "TAGS", "VERSION", "REASON"])
+}
+
+/// Explains an instance's status.
+fn reasons(Instance { member, service, .. }: &Instance) -> Vec<String> {
+    let mut reasons = Vec::new();
+    if service.status() != ServiceStatus::Running {
+        reasons.extend(service.metadata().get(FAILURE_KEY).map(str::to_owned));
+        reasons.extend(maintenance::reason(member).map(maintenance::describe));
+    } else if is_unchecked(service) {
+        reasons.push("no check".to_owned());
+    }
+    reasons
 }
 
 #[cfg(test)]
@@ -165,14 +187,15 @@ mod tests {
     fn table_has_reasons_only_while_a_member_is_down() {
         let mut members = ["n1@a", "n2@a"].map(|name| Member::started(name, 1));
         let text = member_table(&members, Tags::Hidden, SystemTime::UNIX_EPOCH, false);
-        assert!(text.lines().next().is_some_and(|titles| titles.ends_with("RTT")), "{text}");
+        assert!(!text.contains("REASON"), "{text}");
         members[1].state = MemberState::Down;
         members[1].down_cause =
             Some(chisme_proto::variants::down_cause(DownReason::ProcessExited, Duration::ZERO));
         let text = member_table(&members, Tags::Hidden, SystemTime::UNIX_EPOCH, false);
-        let column = text.find("REASON").expect("a title");
-        let cells: Vec<&str> = text.lines().map(|line| &line[column..]).collect();
-        assert_eq!(cells, ["REASON", "-", "the process exited"]);
+        assert!(
+            text.contains("STATE  REASON") && text.contains("down   the process exited"),
+            "{text}"
+        );
     }
 
     #[test]

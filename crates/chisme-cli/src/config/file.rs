@@ -3,6 +3,7 @@
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
+use std::fs::Metadata;
 use std::path::{Path, PathBuf};
 
 use chisme::Encryption;
@@ -48,23 +49,7 @@ impl ConfigFile {
     /// Reads and parses the configuration file at `path`.
     pub(crate) fn read(path: &Path) -> Result<Self, UsageError> {
         let shown = path.display();
-        let metadata = std::fs::metadata(path).map_err(|error| {
-            UsageError::new(format!("config file {shown}: {}", io_message(&error)))
-        })?;
-        if !metadata.is_file() {
-            // Reject pipes and other special files because the agent must be able to read the file
-            // again on reload.
-            return Err(UsageError::new(format!("config file {shown} is not a file")));
-        }
-        if metadata.len() > MAX_CONFIG_BYTES {
-            return Err(UsageError::new(format!(
-                "config file {shown} is {} bytes; at most {MAX_CONFIG_BYTES} are allowed",
-                metadata.len()
-            )));
-        }
-        let text = std::fs::read_to_string(path).map_err(|error| {
-            UsageError::new(format!("config file {shown}: {}", io_message(&error)))
-        })?;
+        let (text, metadata) = read_text(path)?;
         let mut file = Self::parse(&text)
             .map_err(|problem| UsageError::new(format!("config file {shown}, {problem}")))?;
         file.path = path.to_owned();
@@ -122,6 +107,27 @@ impl ConfigFile {
         }
         Ok(Self { path: PathBuf::new(), settings, tags, services, ends_line: text.ends_with('\n') })
     }
+}
+
+/// Reads a configuration file of any format, and also returns its metadata.
+pub(super) fn read_text(path: &Path) -> Result<(String, Metadata), UsageError> {
+    let shown = path.display();
+    let metadata = std::fs::metadata(path)
+        .map_err(|error| UsageError::new(format!("config file {shown}: {}", io_message(&error))))?;
+    if !metadata.is_file() {
+        // Reject pipes and other special files because the agent must be able to read the file
+        // again on reload.
+        return Err(UsageError::new(format!("config file {shown} is not a file")));
+    }
+    if metadata.len() > MAX_CONFIG_BYTES {
+        return Err(UsageError::new(format!(
+            "config file {shown} is {} bytes; at most {MAX_CONFIG_BYTES} are allowed",
+            metadata.len()
+        )));
+    }
+    let text = std::fs::read_to_string(path)
+        .map_err(|error| UsageError::new(format!("config file {shown}: {}", io_message(&error))))?;
+    Ok((text, metadata))
 }
 
 /// Checks where a `[[service]]` entry differs from a request to the API, and returns it with its

@@ -1,4 +1,5 @@
-//! Reads `--config`, which names one TOML file or a directory of them.
+//! Reads `--config`, which names one file or a directory of them: TOML files, and Consul's JSON
+//! files with services and checks.
 //!
 //! No file overrides another: tags and services add up, and anything that two files set is an
 //! error.
@@ -9,11 +10,15 @@ use std::{fs, io};
 
 use chisme_terminal::{UsageError, io_message};
 
+use super::consul_file::ConsulFile;
 use super::file::ConfigFile;
 use crate::process::home_dir::tilde;
 
 /// The maximum number of files in a configuration directory.
 const MAX_FILES: usize = 1_024;
+
+/// The files of a directory that count as configuration.
+const EXTENSIONS: [&str; 3] = [".toml", ".json", ".hcl"];
 
 /// Keys that must not disappear on reload. Keys in the same group can replace each other.
 ///
@@ -27,20 +32,32 @@ pub(crate) struct FileSet {
     /// The value of `--config`.
     pub(crate) path: PathBuf,
     pub(super) files: Vec<ConfigFile>,
+    pub(crate) consul_files: Vec<ConsulFile>,
 }
 
 impl FileSet {
-    /// Reads the file at `path`, or the TOML files in that directory.
+    /// Reads the file at `path`, or the files in that directory.
     pub(super) fn read(path: &Path) -> Result<Self, UsageError> {
         let paths = list(path).map_err(|error| {
             UsageError::new(format!("config directory {}: {}", path.display(), io_message(&error)))
         })?;
         let mut files = Vec::new();
+        let mut consul_files = Vec::new();
         for path in paths {
-            files.push(ConfigFile::read(&path)?);
+            match path.extension().and_then(|extension| extension.to_str()) {
+                Some("json") => consul_files.push(ConsulFile::read(&path)?),
+                // Skipping the file would silently drop its services and checks.
+                Some("hcl") => {
+                    return Err(UsageError::new(format!(
+                        "config file {}: HCL is not supported: write its services and checks as JSON or TOML, and remove the file",
+                        path.display()
+                    )));
+                }
+                _ => files.push(ConfigFile::read(&path)?),
+            }
         }
         check_no_overlap(&files)?;
-        Ok(Self { path: path.to_owned(), files })
+        Ok(Self { path: path.to_owned(), files, consul_files })
     }
 
     /// Returns the file that has the setting `key`.
@@ -72,7 +89,7 @@ impl FileSet {
     }
 }
 
-/// Returns `path` itself, or if that is a directory, its `*.toml` files in alphabetical order.
+/// Returns `path` itself, or if that is a directory, its configuration files in alphabetical order.
 pub(super) fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -82,7 +99,7 @@ pub(super) fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
         let name = entry?.file_name();
         let text = name.to_string_lossy();
         // Editors and configuration tools give their temporary files hidden names.
-        if text.starts_with('.') || !text.ends_with(".toml") {
+        if text.starts_with('.') || !EXTENSIONS.iter().any(|end| text.ends_with(end)) {
             continue;
         }
         if files.len() == MAX_FILES {

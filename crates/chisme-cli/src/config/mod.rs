@@ -1,9 +1,10 @@
 //! Configuration: the command line, the configuration file and the cookie.
 //!
 //! `flags` defines each setting once, `file` and `file_set` read the same settings from TOML, and
-//! `settings` merges and validates them.
+//! `settings` merges and validates them. `consul_file` reads Consul's files with services.
 
 pub(crate) mod advertised;
+pub(crate) mod consul_file;
 pub(crate) mod cookie;
 pub(crate) mod dns_domain;
 mod file;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::time::timeout;
 
 use crate::agent::AgentState;
+use crate::agent::desired::findings::CheckOutput;
 use crate::api::status::StatusReport;
 use crate::process::systemd;
 
@@ -16,7 +17,8 @@ pub(super) async fn report_to_systemd(agent: Arc<AgentState>) {
     let Some(interval) = systemd::report_interval() else { return };
     let mut reloads = agent.reload.subscribe();
     systemd::report_ready();
-    while let Ok(report) = agent.report().await {
+    // Any user of the host can read the status line.
+    while let Ok(report) = agent.report(CheckOutput::Hidden).await {
         systemd::report_alive(&summary(&report));
         _ = timeout(interval, reloads.changed()).await;
     }

@@ -1,13 +1,16 @@
 //! Logging to stderr, filtered by `--log`, with colours only on a terminal.
 
+pub(crate) mod journal;
 pub(crate) mod log_writer;
 
 use anyhow::Context;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
+use self::journal::Journal;
 use self::log_writer::LogWriter;
 
 /// The default `--log` filter, which silences noise from dependencies.
@@ -40,9 +43,19 @@ const INVALID_FILTER: &str = "expected off, error, warn, info, debug, trace, or 
 pub(crate) fn start(filter: Targets, format: Format) -> anyhow::Result<LogWriter> {
     let lines =
         LogWriter::to("stderr", std::io::stderr()).context("cannot start the log thread")?;
-    let writer = lines.clone();
-    let layer = tracing_subscriber::fmt::layer().with_writer(move || writer.clone());
+    let log = lines.clone();
+    let is_journal = journal::has_stderr();
+    let writer = if is_journal {
+        BoxMakeWriter::new(Journal(log))
+    } else {
+        BoxMakeWriter::new(move || log.clone())
+    };
+    let layer = tracing_subscriber::fmt::layer().with_writer(writer);
     let layer = match format {
+        // The journal records the time and the level itself.
+        Format::Text if is_journal => {
+            layer.with_ansi(false).without_time().with_level(false).boxed()
+        }
         Format::Text => layer.with_ansi(chisme_terminal::stderr_has_colours()).boxed(),
         Format::Json => layer.json().flatten_event(true).with_span_list(false).boxed(),
     };

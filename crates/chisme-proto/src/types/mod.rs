@@ -47,8 +47,8 @@ pub use record_limits::{
 };
 pub(crate) use record_limits::{MAX_PUBLISHED_BYTES, check_service_name};
 pub use service::{
-    RESTART_GRACE, Service, ServiceStatus, Services, has_loopback_address, mark_as_outliving,
-    outlives_node,
+    RESTART_GRACE, Service, ServiceStatus, Services, has_loopback_address, is_unchecked,
+    mark_as_outliving, mark_as_unchecked, outlives_node,
 };
 pub use status::MemberState;
 pub(crate) use status::{Incarnation, LAST_INCARNATION, Status};

@@ -33,6 +33,8 @@ pub struct Service {
     pub(crate) metadata: Tags,
     /// See [`outlives_node`].
     pub(crate) outlives_node: bool,
+    /// See [`is_unchecked`].
+    pub(crate) is_unchecked: bool,
 }
 
 impl Service {
@@ -51,6 +53,7 @@ impl Service {
             weight: 1,
             metadata: Tags::default(),
             outlives_node: false,
+            is_unchecked: false,
         }
     }
 
@@ -228,6 +231,18 @@ pub const fn outlives_node(service: &Service) -> bool {
 /// Marks a service as one that [outlives its node](outlives_node).
 pub const fn mark_as_outliving(mut service: Service) -> Service {
     service.outlives_node = true;
+    service
+}
+
+/// Returns whether nothing would notice that the service has stopped, because its agent has neither
+/// a health check nor a lease for it.
+pub const fn is_unchecked(service: &Service) -> bool {
+    service.is_unchecked
+}
+
+/// Marks a service as [unchecked](is_unchecked).
+pub const fn mark_as_unchecked(mut service: Service) -> Service {
+    service.is_unchecked = true;
     service
 }
 

@@ -10,7 +10,7 @@ use super::{Malformed, decode_record, encode, encoded_len};
 use crate::types::{MAX_PUBLISHED_BYTES, check_service_name};
 use crate::{
     Endpoints, MAX_CANDIDACIES, MAX_RECORD_BYTES, MAX_TOPIC_BYTES, Participant, Record, RecordEdit,
-    RecordError, Service, Services, Subject, Tags,
+    RecordError, Service, Services, Subject, Tags, is_unchecked, outlives_node,
 };
 
 /// A published record version, together with its original encoding for forwarding to peers.
@@ -81,7 +81,7 @@ struct Candidacy {
 }
 
 /// Encodes a record: its tags and services, and then its candidacies, the member's `endpoints` and
-/// the services that outlive the node, as far as there are any.
+/// the bitmaps of its services, as far as there are any.
 pub(crate) fn record_to_bytes(record: &Record, endpoints: Option<Endpoints>) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode(&record.tags, &mut bytes);
@@ -90,31 +90,48 @@ pub(crate) fn record_to_bytes(record: &Record, endpoints: Option<Endpoints>) -> 
     for (subject, participant) in &record.candidacies {
         candidacies.push(Candidacy { subject: subject.clone(), participant: *participant });
     }
-    let outliving = outliving_bitmap(&record.services);
-    if !candidacies.is_empty() || endpoints.is_some() || !outliving.is_empty() {
-        encode(&candidacies, &mut bytes);
+    let outliving = Bitmap::of(&record.services, outlives_node);
+    let unchecked = Bitmap::of(&record.services, is_unchecked);
+    // Each field is needed if it or a later field has a value.
+    let mut needed_len = bytes.len();
+    encode(&candidacies, &mut bytes);
+    if !candidacies.is_empty() {
+        needed_len = bytes.len();
     }
-    if endpoints.is_some() || !outliving.is_empty() {
-        encode(&endpoints, &mut bytes);
+    encode(&endpoints, &mut bytes);
+    if endpoints.is_some() {
+        needed_len = bytes.len();
     }
-    // Only a full record with dozens of the longest candidacies has no room for the bitmap.
-    if !outliving.is_empty() && bytes.len() + encoded_len(&outliving) <= MAX_PUBLISHED_BYTES {
-        encode(&outliving, &mut bytes);
+    for Bitmap(bitmap) in [outliving, unchecked] {
+        encode(&bitmap, &mut bytes);
+        // Only a full record with dozens of the longest candidacies has no room for the bitmaps.
+        if !bitmap.is_empty() && bytes.len() <= MAX_PUBLISHED_BYTES {
+            needed_len = bytes.len();
+        }
     }
+    bytes.truncate(needed_len);
     bytes
 }
 
-/// Returns one bit for each service, which is set if the service outlives its node. Trailing zero
-/// bytes are left out.
-fn outliving_bitmap(services: &Services) -> Vec<u8> {
-    let mut bitmap = Vec::new();
-    for (index, service) in services.values().enumerate() {
-        if service.outlives_node {
-            bitmap.resize(index / 8 + 1, 0);
-            bitmap[index / 8] |= 1 << (index % 8);
+/// One bit for each service of a record, without trailing zero bytes.
+#[derive(Default)]
+struct Bitmap(Vec<u8>);
+
+impl Bitmap {
+    fn of(services: &Services, is_set: fn(&Service) -> bool) -> Self {
+        let mut bytes = Vec::new();
+        for (index, service) in services.values().enumerate() {
+            if is_set(service) {
+                bytes.resize(index / 8 + 1, 0);
+                bytes[index / 8] |= 1 << (index % 8);
+            }
         }
+        Self(bytes)
     }
-    bitmap
+
+    fn has(&self, index: usize) -> bool {
+        self.0.get(index / 8).is_some_and(|byte| byte & (1 << (index % 8)) != 0)
+    }
 }
 
 /// Decodes and validates a record. Also returns the member's addresses, if the record has them.
@@ -132,7 +149,8 @@ fn record_from_bytes(bytes: &[u8]) -> Result<(Record, Option<Endpoints>), Malfor
         additions = Additions::read(rest);
     }
     for (index, service) in services.iter_mut().enumerate() {
-        service.outlives_node = additions.is_outliving(index);
+        service.outlives_node = additions.outliving.has(index);
+        service.is_unchecked = additions.unchecked.has(index);
     }
     record.services = Services::from_sorted(services).ok_or(Malformed)?;
     record.check_fields().map_err(|_| Malformed)?;
@@ -143,8 +161,8 @@ fn record_from_bytes(bytes: &[u8]) -> Result<(Record, Option<Endpoints>), Malfor
 #[derive(Default)]
 struct Additions {
     endpoints: Option<Endpoints>,
-    /// See [`outliving_bitmap`].
-    outliving: Vec<u8>,
+    outliving: Bitmap,
+    unchecked: Bitmap,
 }
 
 impl Additions {
@@ -154,12 +172,13 @@ impl Additions {
         let Ok((endpoints, rest)) = decode_record::<Option<Endpoints>>(bytes) else {
             return Self::default();
         };
-        let (outliving, _) = decode_record(rest).unwrap_or_default();
-        Self { endpoints: endpoints.filter(Endpoints::are_usable), outliving }
-    }
-
-    fn is_outliving(&self, index: usize) -> bool {
-        self.outliving.get(index / 8).is_some_and(|byte| byte & (1 << (index % 8)) != 0)
+        let (outliving, rest) = decode_record(rest).unwrap_or_default();
+        let (unchecked, _) = decode_record(rest).unwrap_or_default();
+        Self {
+            endpoints: endpoints.filter(Endpoints::are_usable),
+            outliving: Bitmap(outliving),
+            unchecked: Bitmap(unchecked),
+        }
     }
 }
 

@@ -141,7 +141,7 @@ impl Session {
         let state = self.registry.state();
         health::of_host(&state)?;
         let Some(id) = &self.request.service else { return Ok(()) };
-        self.service.update(state.service_status(id), self.request.start_timeout, Instant::now())
+        self.service.update(state.leader_status(id), self.request.start_timeout, Instant::now())
     }
 
     fn renew(&self, term: u64) -> Role {

@@ -6,53 +6,73 @@ use std::io;
 use chisme_terminal::io_message;
 
 use super::excerpt::Excerpt;
-use super::published::PublishedPort;
+use super::hang::HangWatch;
+use super::published::{Connected, PublishedPort};
 use super::tcp::{Dialer, Failure};
 use super::{http, script};
-use crate::agent::desired::check::{CheckResult, Health};
+use crate::agent::desired::check::{CheckResult, ExitOne, Health};
 use crate::api::health_check::{CheckPlan, CheckTarget};
 
-/// Runs a check once. If `port` is given, also verifies the service's published addresses.
-/// `output` keeps what has arrived, even if the check is cancelled.
-///
-/// # Errors
-/// Fails if the service is unhealthy, or if the agent could not run the check.
-pub(super) async fn run(
-    plan: &CheckPlan,
-    dialer: &Dialer,
-    port: Option<&mut PublishedPort>,
-    output: &mut Excerpt,
-) -> Result<CheckResult, Failure> {
-    let Some(port) = port else { return run_target(plan, dialer, output).await };
-    if plan.target == CheckTarget::Port {
-        let address = port.connect(dialer).await?;
-        return Ok(CheckResult { address, ..CheckResult::new(Health::Passing, "") });
-    }
-    // Take the cached verification, so that a failure or timeout discards it and the next run
-    // verifies the published addresses again.
-    let verified = port.take_verified();
-    let mut result = run_target(plan, dialer, output).await?;
-    if result.health != Health::Critical {
-        result.address = port.confirm(&plan.target, verified, dialer).await?;
-    }
-    Ok(result)
+/// One check, with what it keeps between its runs.
+pub(crate) struct Prober {
+    pub(crate) plan: CheckPlan,
+    pub(crate) exit_one: ExitOne,
+    pub(crate) dialer: Dialer,
+    /// The service's published addresses, which are verified too. `None` for a node's check.
+    pub(crate) port: Option<PublishedPort>,
+    pub(crate) hangs: HangWatch,
 }
 
-async fn run_target(
-    plan: &CheckPlan,
-    dialer: &Dialer,
-    output: &mut Excerpt,
-) -> Result<CheckResult, Failure> {
-    match &plan.target {
-        CheckTarget::Http(uri) => return http::check(dialer, uri, plan, output).await,
-        CheckTarget::Port => return Err("this check needs a service".into()),
-        CheckTarget::Tcp(server) => _ = dialer.connect(server).await?,
-        CheckTarget::Grpc { server, service } => {
-            super::grpc::check(dialer, server, service).await?
+impl Prober {
+    /// Runs the check once. `output` keeps what has arrived, even if the check is cancelled.
+    ///
+    /// # Errors
+    /// Fails if the service is unhealthy, or if the agent could not run the check.
+    pub(super) async fn run(&mut self, output: &mut Excerpt) -> Result<CheckResult, Failure> {
+        // Take the cached verification, so that a failure or timeout discards it and the next run
+        // verifies the published addresses again.
+        let verified = self.port.as_mut().and_then(PublishedPort::take_verified);
+        let Self { plan, dialer, .. } = &*self;
+        let mut result = CheckResult::new(Health::Passing, "");
+        match &plan.target {
+            CheckTarget::Port => return self.check_port().await,
+            CheckTarget::Http(uri) => result = http::check(dialer, uri, plan, output).await?,
+            CheckTarget::Tcp(server) => _ = dialer.connect(server).await?,
+            CheckTarget::Grpc { server, service } => {
+                super::grpc::check(dialer, server, service).await?
+            }
+            CheckTarget::Command(command) => {
+                result = script::check(command, self.exit_one, output).await?;
+            }
         }
-        CheckTarget::Command(command) => script::check(command, output).await?,
+        if let Some(port) = &mut self.port
+            && result.health != Health::Critical
+        {
+            result.address = port.confirm(&self.plan.target, verified, &self.dialer).await?;
+        }
+        Ok(result)
     }
-    Ok(CheckResult::new(Health::Passing, ""))
+
+    async fn check_port(&mut self) -> Result<CheckResult, Failure> {
+        let port = self.port.as_mut().ok_or("this check needs a service")?;
+        if self.hangs.needs_connection() {
+            let connected = port.connect(&self.dialer).await;
+            if connected.as_ref().is_err_and(is_refusal) {
+                self.hangs.reset();
+            }
+            let Connected { stream, address } = connected?;
+            port.last_address = address;
+            self.hangs.watch(stream, &self.dialer).await;
+        }
+        self.hangs.verdict()?;
+        Ok(CheckResult { address: port.last_address, ..CheckResult::new(Health::Passing, "") })
+    }
+}
+
+/// Returns whether a port is closed. Other errors do not show that the process has ended.
+fn is_refusal(failure: &Failure) -> bool {
+    let error = failure.downcast_ref::<io::Error>();
+    error.is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
 }
 
 /// Formats a check failure for the operator.

@@ -3,11 +3,13 @@
 //! Many programs listen on loopback only, or on IPv4 only. They pass a health check at 127.0.0.1,
 //! although clients cannot reach them at the published address.
 
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use chisme::internal::{InstanceExt, MemberExt};
 use chisme::{Cluster, Instance, Service};
 use chisme_terminal::io_message;
+use tokio::net::TcpStream;
 
 use super::http;
 use super::location::translated_address;
@@ -20,6 +22,8 @@ pub(crate) struct PublishedPort {
     cluster: Cluster,
     service: Service,
     verified: Option<Verified>,
+    /// The [address to publish](Connected::address) that the `port` check has found last.
+    pub(super) last_address: Option<IpAddr>,
 }
 
 /// The cached result of successfully verifying the published addresses.
@@ -28,9 +32,17 @@ pub(super) struct Verified {
     address: Option<IpAddr>,
 }
 
+/// A connection to the service.
+pub(super) struct Connected {
+    pub(super) stream: TcpStream,
+    /// The address to publish, if the service does not listen on all of the node's addresses.
+    /// `0.0.0.0` or `::` means "publish only this family".
+    pub(super) address: Option<IpAddr>,
+}
+
 impl PublishedPort {
     pub(crate) const fn new(cluster: Cluster, service: Service) -> Self {
-        Self { cluster, service, verified: None }
+        Self { cluster, service, verified: None, last_address: None }
     }
 
     pub(super) const fn take_verified(&mut self) -> Option<Verified> {
@@ -38,7 +50,7 @@ impl PublishedPort {
     }
 
     /// Verifies the published addresses after a loopback check of the service's port has passed.
-    /// Returns the same result as [`connect`](Self::connect).
+    /// Returns the [address to publish](Connected::address).
     ///
     /// The result is cached while the check keeps passing, so that the extra connections do not
     /// clutter the service's log.
@@ -54,37 +66,42 @@ impl PublishedPort {
         let tested = self.instance().ips();
         let address = match earlier {
             Some(earlier) if earlier.tested == tested => earlier.address,
-            _ => self.connect(dialer).await?,
+            _ => self.connect(dialer).await?.address,
         };
         self.verified = Some(Verified { tested, address });
         Ok(address)
     }
 
-    /// Connects to each published address. If only one address family works, returns `0.0.0.0` or
-    /// `::`, which as a service address means "publish only this family".
-    pub(super) async fn connect(&self, dialer: &Dialer) -> Result<Option<IpAddr>, Failure> {
+    /// Connects to each published address, and returns the first connection.
+    pub(super) async fn connect(&self, dialer: &Dialer) -> Result<Connected, Failure> {
         let instance = self.instance();
         let mut servers: Vec<String> = instance.addrs().map(|addr| addr.to_string()).collect();
         if servers.is_empty() {
             servers.extend(instance.authority());
         }
-        let mut open = Vec::new();
+        let mut first = None;
         let mut failure = None;
         for server in servers {
             match dialer.connect(&server).await {
-                Ok(stream) => open.extend(stream.peer_addr()),
-                Err(error) if is_resource_exhaustion(&error) && open.is_empty() => {
+                Ok(stream) => _ = first.get_or_insert(stream),
+                Err(error) if is_resource_exhaustion(&error) && first.is_none() => {
                     return Err(error.into());
                 }
                 Err(error) => {
-                    _ = failure.get_or_insert(format!("{server}: {}", io_message(&error)))
+                    let message = format!("{server}: {}", io_message(&error));
+                    failure.get_or_insert(io::Error::new(error.kind(), message));
                 }
             }
         }
-        match (open.first(), failure) {
-            (Some(_), None) => Ok(None),
-            (Some(SocketAddr::V4(_)), Some(_)) => Ok(Some(Ipv4Addr::UNSPECIFIED.into())),
-            (Some(SocketAddr::V6(_)), Some(_)) => Ok(Some(Ipv6Addr::UNSPECIFIED.into())),
+        match (first, failure) {
+            (Some(stream), None) => Ok(Connected { stream, address: None }),
+            (Some(stream), Some(_)) => {
+                let family = match stream.local_addr()? {
+                    SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+                    SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+                };
+                Ok(Connected { stream, address: Some(family) })
+            }
             (None, Some(failure)) => self.try_loopback(&instance, failure, dialer).await,
             (None, None) => Err("the service has no port".into()),
         }
@@ -96,15 +113,16 @@ impl PublishedPort {
     async fn try_loopback(
         &self,
         instance: &Instance,
-        failure: String,
+        failure: io::Error,
         dialer: &Dialer,
-    ) -> Result<Option<IpAddr>, Failure> {
+    ) -> Result<Connected, Failure> {
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, self.service.port()));
-        if has_own_address(&self.service) || dialer.connect(&loopback.to_string()).await.is_err() {
+        if has_own_address(&self.service) {
             return Err(failure.into());
         }
+        let stream = dialer.connect(&loopback.to_string()).await.map_err(|_| failure)?;
         if instance.ips().iter().all(IpAddr::is_loopback) {
-            return Ok(Some(loopback.ip()));
+            return Ok(Connected { stream, address: Some(loopback.ip()) });
         }
         let hint = "which other hosts cannot reach: listen on 0.0.0.0";
         Err(format!("listens on {loopback} only, {hint}").into())

@@ -6,12 +6,11 @@ use humantime::format_duration;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::excerpt::Excerpt;
-use super::probe;
-use super::published::PublishedPort;
-use super::tcp::{Dialer, Failure, is_resource_exhaustion};
+use super::probe::{self, Prober};
+use super::tcp::{Failure, is_resource_exhaustion};
 use crate::agent::clock::within;
-use crate::agent::desired::check::{CheckResult, Health};
-use crate::api::health_check::CheckPlan;
+use crate::agent::desired::check::{CheckResult, Health, Reaction};
+use crate::api::health_check::{CheckPlan, CheckTarget};
 
 /// The lower bound to which [`CheckPlan::interval`] is clamped.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -26,45 +25,73 @@ const MAX_REASON_CHARS: usize = 256;
 /// trusted forever.
 const MAX_UNCHECKED_TIME: Duration = Duration::from_secs(30);
 
-/// The timeout for checks that do not set one. Half the check's interval is used instead if that is
-/// shorter.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A check that sets no timeout gets half its interval, but at most this. Consul's default is the
+/// same.
+const MAX_DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs a check periodically and calls `changed` whenever the result changes. Switching between
 /// passing and failing takes `rise` consecutive successes or `fall` consecutive failures.
-///
-/// If `port` is given, also verifies the service's published addresses.
-pub(crate) async fn repeat(
-    plan: CheckPlan,
-    dialer: Dialer,
-    mut port: Option<PublishedPort>,
-    mut changed: impl AsyncFnMut(CheckResult),
-) {
-    let interval = plan.interval.clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
-    let timeout = plan.timeout.unwrap_or(DEFAULT_TIMEOUT.min(interval / 2)).min(MAX_CHECK_INTERVAL);
+pub(crate) async fn repeat(mut prober: Prober, mut changed: impl AsyncFnMut(CheckResult)) {
+    let interval = prober.plan.interval.clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
+    let default_timeout = MAX_DEFAULT_TIMEOUT.min(interval / 2);
+    let timeout = prober.plan.timeout.unwrap_or(default_timeout).min(MAX_CHECK_INTERVAL);
     let mut begin = tokio::time::interval(interval - timeout.min(interval / 2));
     begin.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut streak = Streak::default();
-    let mut reported = None;
+    let mut reported: Option<CheckResult> = None;
     let mut unchecked_since = None;
     loop {
-        begin.tick().await;
-        let permit = dialer.permit(&plan.target).await;
-        let mut output = Excerpt::default();
-        let outcome = within(timeout, probe::run(&plan, &dialer, port.as_mut(), &mut output)).await;
-        drop(permit);
-        let outcome = outcome.unwrap_or_else(|| {
-            Err(format!("no response within {}", format_duration(timeout)).into())
-        });
-        let Some(mut result) = result_of(outcome, &mut unchecked_since) else { continue };
-        if result.health != Health::Passing {
-            result.output = output.into_text();
+        let known = prober.hangs.reaction();
+        tokio::select! {
+            biased;
+            () = prober.hangs.changed() => {
+                // A first reaction is worth saving, but is no reason for another run.
+                if known == Reaction::Unknown {
+                    if let Some(result) = &mut reported {
+                        result.reaction = prober.hangs.reaction();
+                        changed(result.clone()).await;
+                    }
+                    continue;
+                }
+            }
+            _ = begin.tick() => {}
         }
-        if streak.add(result.health, &plan) && reported.as_ref() != Some(&result) {
+        let Some(result) = run_once(&mut prober, timeout, &mut unchecked_since).await else {
+            continue;
+        };
+        if streak.add(result.health, &prober.plan) && reported.as_ref() != Some(&result) {
             reported = Some(result.clone());
             changed(result).await;
         }
     }
+}
+
+/// Runs a check once. Returns `None` if the agent lacks the resources for now.
+async fn run_once(
+    prober: &mut Prober,
+    timeout: Duration,
+    unchecked_since: &mut Option<Instant>,
+) -> Option<CheckResult> {
+    let dialer = prober.dialer.clone();
+    let permit = dialer.permit(&prober.plan.target).await;
+    let mut output = Excerpt::default();
+    let outcome = within(timeout, prober.run(&mut output)).await;
+    drop(permit);
+    let reaction = match prober.hangs.reaction() {
+        // A connection times out if a busy or hung server's queue is full. That is silence, too.
+        Reaction::Reacts if outcome.is_none() => Reaction::Silent,
+        Reaction::Unknown if outcome.is_none() && prober.plan.target == CheckTarget::Port => {
+            Reaction::QueueFull
+        }
+        reaction => reaction,
+    };
+    let outcome = outcome
+        .unwrap_or_else(|| Err(format!("no response within {}", format_duration(timeout)).into()));
+    let mut result = CheckResult { reaction, ..result_of(outcome, unchecked_since)? };
+    if result.health != Health::Passing {
+        result.output = output.into_text();
+    }
+    Some(result)
 }
 
 /// Converts the outcome of a run into a check result. Returns `None`, keeping the previous result,
@@ -121,10 +148,28 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::api::health_check::CheckTarget;
+    use crate::agent::checks::hang::HangWatch;
+    use crate::agent::checks::tcp::Dialer;
+    use crate::agent::desired::check::ExitOne;
 
-    fn dialer() -> Dialer {
-        Dialer::new(Resolver::new(ResolverSettings::default()))
+    fn prober(plan: CheckPlan) -> Prober {
+        let dialer = Dialer::new(Resolver::new(ResolverSettings::default()));
+        let hangs = HangWatch::new(Reaction::Unknown, Duration::from_secs(10));
+        Prober { plan, exit_one: ExitOne::Fails, dialer, port: None, hangs }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn default_timeout_is_half_the_interval_and_at_most_10_s() {
+        for (interval, expected) in [(2, "1s"), (10, "5s"), (60, "10s")] {
+            let mut plan = CheckPlan::from(CheckTarget::Command("sleep 600".to_owned()));
+            plan.interval = Duration::from_secs(interval);
+            let (sender, mut results) = tokio::sync::mpsc::unbounded_channel();
+            let result = tokio::select! {
+                () = repeat(prober(plan), async |result| _ = sender.send(result)) => None,
+                result = results.recv() => result,
+            };
+            assert_eq!(result, Some(critical(&format!("no response within {expected}"))));
+        }
     }
 
     #[test]
@@ -164,7 +209,7 @@ mod tests {
             }
         };
         tokio::select! {
-            () = repeat(plan, dialer(), None, async |_| ()) => {}
+            () = repeat(prober(plan), async |_| ()) => {}
             () = four_checks => {}
         }
         assert!(started.elapsed() >= Duration::from_millis(600), "{:?}", started.elapsed());
@@ -178,9 +223,8 @@ mod tests {
         let mut plan = CheckPlan::from(CheckTarget::Command(command));
         plan.timeout = Some(Duration::from_millis(1_500));
         let (sender, mut results) = tokio::sync::mpsc::unbounded_channel();
-        let watched = repeat(plan, dialer(), None, async |result| {
-            sender.send(result).expect("the channel is open")
-        });
+        let watched =
+            repeat(prober(plan), async |result| sender.send(result).expect("the channel is open"));
         let expected = async {
             // Wait for the first passing result, since early runs may time out on a busy machine.
             while results.recv().await != Some(CheckResult::new(Health::Passing, "")) {}

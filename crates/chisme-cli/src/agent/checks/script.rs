@@ -6,6 +6,7 @@ use tokio::sync::Semaphore;
 
 use super::excerpt::Excerpt;
 use super::tcp::Failure;
+use crate::agent::desired::check::{CheckResult, ExitOne, Health};
 use crate::agent::shell::{self, ProcessGroup};
 
 /// The default capacity of a pipe, and thus the most that is still unread when a script exits.
@@ -17,7 +18,11 @@ const MAX_OPEN_PIPES: usize = 16;
 static OPEN_PIPES: Semaphore = Semaphore::const_new(MAX_OPEN_PIPES);
 
 /// Runs a shell command until it exits, and adds its stdout and stderr to `output`.
-pub(super) async fn check(command: &str, output: &mut Excerpt) -> Result<(), Failure> {
+pub(super) async fn check(
+    command: &str,
+    exit_one: ExitOne,
+    output: &mut Excerpt,
+) -> Result<CheckResult, Failure> {
     let (reader, writer) = std::io::pipe()?;
     let mut pipe = pipe::Receiver::from_owned_fd(reader.into())?;
     // Keep the command out of the shell's arguments, where `pgrep -f NAME` would find itself.
@@ -38,7 +43,11 @@ pub(super) async fn check(command: &str, output: &mut Excerpt) -> Result<(), Fai
         never = read => never,
     };
     finish(pipe, output);
-    if status.success() { Ok(()) } else { Err(status.to_string().into()) }
+    match (status.code(), exit_one) {
+        (Some(0), _) => Ok(CheckResult::new(Health::Passing, "")),
+        (Some(1), ExitOne::Warns) => Ok(CheckResult::new(Health::Warning, status.to_string())),
+        _ => Err(status.to_string().into()),
+    }
 }
 
 /// Reads what is left in the pipe, without waiting for background processes that still hold it.
@@ -77,7 +86,7 @@ mod tests {
         let command = format!("sleep 100 >'{}' | cat", path.display());
         let mut output = Excerpt::default();
         let mut pipe = tokio::select! {
-            ended = check(&command, &mut output) => panic!("{ended:?}"),
+            ended = check(&command, ExitOne::Fails, &mut output) => panic!("{ended:?}"),
             opened = tokio::fs::File::open(&path) => opened.expect("the child has started"),
         };
         let closed = timeout(Duration::from_secs(60), pipe.read(&mut [0; 1])).await;
@@ -88,7 +97,9 @@ mod tests {
     #[ignore = "needs pgrep"]
     async fn process_check_does_not_find_its_own_shell() {
         let script = "pgrep -f no-such-daemon-4747 && echo found";
-        let error = check(script, &mut Excerpt::default()).await.expect_err("no such process");
+        let error = check(script, ExitOne::Fails, &mut Excerpt::default())
+            .await
+            .expect_err("no such process");
         assert_eq!(error.to_string(), "exit status: 1");
     }
 
@@ -96,7 +107,7 @@ mod tests {
     async fn long_output_keeps_both_ends() {
         let mut output = Excerpt::default();
         let script = "echo first; seq 100000; echo last >&2; exit 2";
-        check(script, &mut output).await.expect_err("the script fails");
+        check(script, ExitOne::Fails, &mut output).await.expect_err("the script fails");
         let text = output.into_text();
         assert!(text.starts_with("first") && text.ends_with("last") && text.len() < 600, "{text}");
     }
@@ -107,7 +118,9 @@ mod tests {
         let path = dir.path().display();
         let script = format!("cd '{path}'; mkfifo go; (cat go && touch survived) &");
         let finished = async {
-            check(&script, &mut Excerpt::default()).await.expect("the script succeeds");
+            check(&script, ExitOne::Fails, &mut Excerpt::default())
+                .await
+                .expect("the script succeeds");
             tokio::fs::write(dir.path().join("go"), "late output").await.expect("written");
             while !dir.path().join("survived").exists() {
                 tokio::time::sleep(Duration::from_millis(10)).await;

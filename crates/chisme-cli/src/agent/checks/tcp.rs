@@ -13,7 +13,7 @@ use chisme::seed::SeedError;
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use tokio::net::TcpStream;
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -24,6 +24,10 @@ use crate::listener::descriptors;
 /// The maximum number of concurrent DNS lookups. This is below the resolver's limit of 24 host
 /// names, which leaves room for the DNS interface.
 const MAX_LOOKUPS: usize = 20;
+
+/// The maximum number of connections that stay open between checks, to wait for a server's
+/// reaction. A server that runs needs one for a moment, and a silent one up to two.
+const MAX_WAITING_CONNECTIONS: usize = 256;
 
 /// How long a check waits for a lookup before it uses the previous addresses (RFC 8767). A dead
 /// name server delays each lookup for longer than a check may take.
@@ -36,6 +40,7 @@ pub(super) type Failure = Box<dyn Error + Send + Sync>;
 pub(crate) struct Dialer {
     resolver: Resolver,
     running_checks: Arc<Semaphore>,
+    waiting_connections: Arc<Semaphore>,
     lookups: Arc<Semaphore>,
     /// The lookups of the [`MAX_CHECKS`] most recently used host names.
     hosts: Arc<Mutex<BTreeMap<String, Host>>>,
@@ -57,6 +62,9 @@ impl Dialer {
         Self {
             resolver,
             running_checks: Arc::new(Semaphore::new(descriptors::scale_to_limit(MAX_CHECKS))),
+            waiting_connections: Arc::new(Semaphore::new(descriptors::scale_to_limit(
+                MAX_WAITING_CONNECTIONS,
+            ))),
             lookups: Arc::new(Semaphore::new(MAX_LOOKUPS)),
             hosts: Arc::default(),
         }
@@ -68,6 +76,11 @@ impl Dialer {
         // A script has one descriptor for its process, and one for its output.
         let descriptors = if matches!(target, CheckTarget::Command(_)) { 2 } else { 1 };
         self.running_checks.acquire_many(descriptors).await.expect("the semaphore is never closed")
+    }
+
+    /// Returns a permit to keep a connection open after its check, unless too many are.
+    pub(super) fn permit_to_wait(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.waiting_connections).try_acquire_owned().ok()
     }
 
     /// Connects to `HOST:PORT`, trying each address of the host in turn.

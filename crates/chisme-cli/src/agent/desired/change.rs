@@ -23,6 +23,8 @@ pub(crate) enum Change {
         tags: BTreeMap<String, String>,
         /// The configured services, keyed by ID.
         services: BTreeMap<String, ServiceSpec>,
+        /// The checks in Consul's files.
+        checks: Vec<(Scope, NewCheck)>,
     },
     ReplaceTags(BTreeMap<String, String>),
     EditTags(TagChanges),
@@ -138,6 +140,8 @@ pub(crate) enum Refusal {
         "an agent can have at most {MAX_CHECKS} health checks: remove some, or run another agent"
     )]
     TooManyChecks,
+    #[error("the tag chisme.maintenance is reserved: use `chisme maintenance on`, or another key")]
+    ReservedTag,
     #[error("the agent is leaving its cluster: repeat the request when it has restarted")]
     Leaving,
     /// The service is not registered, or the record would be invalid or too large.
@@ -147,10 +151,18 @@ pub(crate) enum Refusal {
 
 impl Scope {
     /// Returns Consul's ID for the check that represents maintenance mode.
-    pub(super) fn maintenance_id(&self) -> String {
+    pub(crate) fn maintenance_id(&self) -> String {
         match self {
             Self::Node => "_node_maintenance".to_owned(),
             Self::Service(id) => format!("_service_maintenance:{id}"),
+        }
+    }
+
+    /// Returns Consul's name for that check.
+    pub(crate) const fn maintenance_name(&self) -> &'static str {
+        match self {
+            Self::Node => "Node Maintenance Mode",
+            Self::Service(_) => "Service Maintenance Mode",
         }
     }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::step::{Revision, RunTime, Step};
 use crate::api::formats::duration;
-use crate::api::health_check::CheckPlan;
+use crate::api::health_check::{CheckPlan, CheckTarget};
 
 /// Consul's minimum for `DeregisterCriticalServiceAfter`, which gives a service time to start.
 const MIN_DEREGISTER_AFTER: Duration = Duration::from_secs(60);
@@ -76,6 +76,30 @@ pub(crate) struct CheckResult {
     pub(crate) output: String,
     /// The address to publish if the service does not listen on all of its node's addresses.
     pub(crate) address: Option<IpAddr>,
+    #[serde(default)]
+    pub(crate) reaction: Reaction,
+}
+
+/// Whether a server reacts to the connections of a `port` check. Other checks leave it unknown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Reaction {
+    /// The server has not reacted so far, so the check cannot detect that it hangs.
+    #[default]
+    Unknown,
+    Reacts,
+    /// The server has reacted before, and is now too busy or hung.
+    Silent,
+    /// The server has not reacted so far, and has no room for another connection.
+    QueueFull,
+}
+
+/// What the exit status 1 of a script means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ExitOne {
+    Fails,
+    /// The convention of Nagios and Consul.
+    Warns,
 }
 
 /// Identifies a check within this process so that a late result from a replaced check is ignored.
@@ -88,6 +112,9 @@ pub(crate) struct Check {
     pub(crate) definition: Arc<CheckDefinition>,
     #[serde(serialize_with = "serialize_result")]
     pub(crate) result: CheckResult,
+    /// Whether the check comes from one of Consul's files in the configuration directory.
+    #[serde(default)]
+    pub(super) is_from_file: bool,
     /// The output of the latest run or heartbeat. It often contains a timestamp, so a change alone
     /// does not trigger a save or a broadcast.
     #[serde(skip)]
@@ -129,7 +156,13 @@ impl Health {
 
 impl CheckResult {
     pub(crate) fn new(health: Health, reason: impl Into<String>) -> Self {
-        Self { health, reason: reason.into(), output: String::new(), address: None }
+        Self {
+            health,
+            reason: reason.into(),
+            output: String::new(),
+            address: None,
+            reaction: Reaction::Unknown,
+        }
     }
 
     /// Returns whether this result says why a service is out. The placeholder before a check's
@@ -147,7 +180,10 @@ impl CheckResult {
         if last.output.is_empty() && !self.output.is_empty() {
             return false;
         }
-        self.health == last.health && self.reason == last.reason && self.address == last.address
+        if self.address != last.address || self.reaction != last.reaction {
+            return false;
+        }
+        self.health == last.health && self.reason == last.reason
     }
 }
 
@@ -173,6 +209,7 @@ impl Check {
         Self {
             definition: Arc::new(definition),
             result,
+            is_from_file: false,
             latest_output: String::new(),
             probe_id: ProbeId::new(),
             revision: step.revision,
@@ -213,6 +250,18 @@ impl Check {
         matches!(self.kind(), CheckKind::Probe(_) | CheckKind::Ttl(_))
     }
 
+    /// Returns whether this is a `port` check whose server has not reacted so far.
+    pub(super) fn misses_hangs(&self) -> bool {
+        let CheckKind::Probe(plan) = self.kind() else { return false };
+        plan.target == CheckTarget::Port && self.result.reaction == Reaction::Unknown
+    }
+
+    /// Returns whether this is a `port` check that has passed, and whose server is now silent.
+    pub(super) fn fails_for_silence(&self) -> bool {
+        let is_silent = matches!(self.result.reaction, Reaction::Silent | Reaction::QueueFull);
+        is_silent && self.result.health == Health::Critical
+    }
+
     /// Records a result and restarts the TTL.
     pub(super) fn report(&mut self, mut result: CheckResult, step: Step) {
         // Until the check has passed once, assume that a failure means the service is still
@@ -241,7 +290,8 @@ impl Check {
     /// Marks a non-failing check as critical until its next result.
     pub(super) fn forget_result(&mut self) {
         if !self.result.health.is_failing() {
-            self.result = CheckResult::new(Health::Critical, NO_RESULT);
+            let reaction = self.result.reaction;
+            self.result = CheckResult { reaction, ..CheckResult::new(Health::Critical, NO_RESULT) };
         }
     }
 

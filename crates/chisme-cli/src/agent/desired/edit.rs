@@ -1,6 +1,6 @@
 //! Applies each kind of change to the desired state and enforces limits on the result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chisme::{Service, ServiceStatus};
@@ -12,6 +12,7 @@ use super::service::{Checks, LocalService, NewProbes, Registration, Source, endp
 use super::state::{DesiredState, Phase};
 use super::step::{Revision, Step};
 use crate::api::health_check::CheckPlan;
+use crate::api::maintenance::TAG as MAINTENANCE_TAG;
 use crate::api::services::{ServiceSpec, TagChanges};
 
 impl DesiredState {
@@ -19,9 +20,11 @@ impl DesiredState {
     /// the state may be partially modified.
     pub(super) fn edit(&mut self, change: Change, step: Step) -> Result<Revision, Refusal> {
         match change {
-            Change::Configure { tags, services } => {
+            Change::Configure { tags, services, checks } => {
+                let checks = self.presume_added_checks(checks);
                 self.configure_tags(tags);
                 self.configure_services(services, step);
+                self.configure_checks(checks, step);
             }
             Change::ReplaceTags(tags) => self.tags = tags,
             Change::EditTags(changes) => self.edit_tags(changes),
@@ -81,10 +84,7 @@ impl DesiredState {
     }
 
     fn configure_services(&mut self, services: BTreeMap<String, ServiceSpec>, step: Step) {
-        let new_probes = match self.phase {
-            Phase::Loading => NewProbes::Starting,
-            Phase::Running | Phase::Leaving(_) => NewProbes::Presumed,
-        };
+        let new_probes = self.new_probes();
         for (id, service) in &mut self.services {
             if service.configured.is_some() && !services.contains_key(id) {
                 Arc::make_mut(service).unconfigure();
@@ -95,6 +95,79 @@ impl DesiredState {
             if service.configured.as_ref() != Some(&spec) {
                 service.configure(&id, spec, new_probes, step);
             }
+        }
+    }
+
+    /// Lets the probes that a reload adds to the node, or to a service that is registered already,
+    /// pass until their first result.
+    fn presume_added_checks(&self, mut checks: Vec<(Scope, NewCheck)>) -> Vec<(Scope, NewCheck)> {
+        if self.new_probes() != NewProbes::Presumed {
+            return checks;
+        }
+        for (scope, new) in &mut checks {
+            let is_probe = matches!(new.definition.kind, CheckKind::Probe(_));
+            let is_added = self.scope_of(&new.definition.id).is_none();
+            if is_probe && is_added && self.expect_registered(scope).is_ok() {
+                new.health = Health::Presumed;
+            }
+        }
+        checks
+    }
+
+    /// Makes the checks from files match `checks`. A client's check with the same ID stays, if it
+    /// is for the same service.
+    fn configure_checks(&mut self, checks: Vec<(Scope, NewCheck)>, step: Step) {
+        let mut stale = self.file_checks();
+        for (scope, new) in checks {
+            let id = new.definition.id.clone();
+            let is_up_to_date = match self.find_check(&id) {
+                Some((old_scope, old)) if old.is_from_file => {
+                    old_scope == scope && *old.definition == new.definition
+                }
+                Some((old_scope, old)) => old_scope == scope && *old.kind() != CheckKind::Lost,
+                None => false,
+            };
+            // A service that a client has deregistered stays so.
+            if self.expect_registered(&scope).is_err() {
+                continue;
+            }
+            if is_up_to_date {
+                stale.remove(&id);
+                continue;
+            }
+            // A check that the file has moved elsewhere leaves no placeholder behind.
+            if stale.remove(&id) && self.scope_of(&id).as_ref() != Some(&scope) {
+                self.take_check(&id);
+            }
+            self.put_check(&scope, new, self.new_probes(), step);
+            self.checks_mut(&scope).entry(id).and_modify(|check| check.is_from_file = true);
+        }
+        for id in stale {
+            self.take_check(&id);
+        }
+    }
+
+    /// Returns the IDs of the checks that come from files.
+    fn file_checks(&self) -> BTreeSet<String> {
+        let of_services = self.services.values().flat_map(|service| service.checks.values());
+        let all = self.node_checks.values().chain(of_services);
+        all.filter(|check| check.is_from_file).map(|check| check.id().to_owned()).collect()
+    }
+
+    fn find_check(&self, id: &str) -> Option<(Scope, &Check)> {
+        let scope = self.scope_of(id)?;
+        let check = match &scope {
+            Scope::Node => self.node_checks.get(id)?,
+            Scope::Service(service) => self.services.get(service)?.checks.get(id)?,
+        };
+        Some((scope, check))
+    }
+
+    /// Returns how a probe counts that the configuration adds to a service or changes.
+    const fn new_probes(&self) -> NewProbes {
+        match self.phase {
+            Phase::Loading => NewProbes::Starting,
+            Phase::Running | Phase::Leaving(_) => NewProbes::Presumed,
         }
     }
 
@@ -282,6 +355,9 @@ impl DesiredState {
         if self.count_checks() > MAX_CHECKS {
             return Err(Refusal::TooManyChecks);
         }
+        if self.tags.contains_key(MAINTENANCE_TAG) {
+            return Err(Refusal::ReservedTag);
+        }
         let mut record = Record::default().with_tags((&self.tags).into());
         for service in self.services.values() {
             // Any of the registrations may become active, so reserve room for the largest.
@@ -310,12 +386,8 @@ impl DesiredState {
 
 /// Builds the check that represents maintenance mode, named as in Consul.
 fn maintenance(scope: &Scope, reason: String) -> NewCheck {
-    let name = match scope {
-        Scope::Node => "Node Maintenance Mode",
-        Scope::Service(_) => "Service Maintenance Mode",
-    };
     let mut definition = CheckDefinition::new(scope.maintenance_id(), CheckKind::Maintenance);
-    definition.name = name.to_owned();
+    scope.maintenance_name().clone_into(&mut definition.name);
     definition.notes = reason;
     NewCheck { definition, health: Health::Critical }
 }

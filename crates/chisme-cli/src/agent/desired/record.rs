@@ -3,11 +3,13 @@
 use std::net::IpAddr;
 
 use chisme::{MAX_RECORD_BYTES, Service, ServiceStatus};
-use chisme_proto::{Record, mark_as_outliving};
+use chisme_proto::{Record, mark_as_outliving, mark_as_unchecked};
 
+use super::change::Scope;
 use super::check::{Check, CheckKind, Health};
 use super::service::LocalService;
 use super::state::{Departure, DesiredState, Phase};
+use crate::api::maintenance;
 use crate::api::services::FAILURE_KEY;
 
 /// The maximum length of a failure reason. Reasons are kept short because they are gossiped to all
@@ -25,6 +27,15 @@ impl DesiredState {
         let active = service.active()?;
         let checks = service.active_checks().chain(self.node_checks.values());
         Some(status(active.wanted_status(), worst(checks)))
+    }
+
+    /// Like [`service_status`](Self::service_status), but ignores that the server is silent. A
+    /// leader may be busy with a long batch, and its successor would be just as busy.
+    pub(crate) fn leader_status(&self, id: &str) -> Option<ServiceStatus> {
+        let service = self.services.get(id)?;
+        let checks = service.active_checks().chain(self.node_checks.values());
+        let checks = checks.filter(|check| !check.fails_for_silence());
+        Some(status(service.active()?.wanted_status(), worst(checks)))
     }
 
     /// Returns the status that the node's checks and maintenance mode give to a healthy service.
@@ -54,6 +65,9 @@ impl DesiredState {
             if self.outlives_agent(service) {
                 published = mark_as_outliving(published);
             }
+            if !service.is_monitored() {
+                published = mark_as_unchecked(published);
+            }
             record.services.insert(published);
 
             if let Some(ip) = service.active_checks().find_map(|check| check.result.address) {
@@ -65,7 +79,7 @@ impl DesiredState {
                 reasons.push((id, reason));
             }
         }
-        add_details(&mut record, addresses, reasons);
+        add_details(&mut record, addresses, self.maintenance(), reasons);
         record
     }
 
@@ -100,8 +114,11 @@ pub(super) fn worst<'a>(checks: impl Iterator<Item = &'a Check>) -> Option<&'a C
 
 /// Returns the failure reason to publish for a check that is not passing.
 fn reason(check: &Check) -> Option<String> {
+    let is_maintenance = *check.kind() == CheckKind::Maintenance;
     let reason = match (check.id(), check.result.reason.as_str()) {
-        _ if *check.kind() == CheckKind::Maintenance => return None,
+        // The node's maintenance has one reason for all services.
+        (id, _) if id == Scope::Node.maintenance_id() && is_maintenance => return None,
+        _ if is_maintenance => maintenance::describe(&check.definition.notes),
         ("", "") => return None,
         ("", reason) => reason.to_owned(),
         (id, "") if check.result.health == Health::Outdated => format!("{id}: no new result yet"),
@@ -109,14 +126,22 @@ fn reason(check: &Check) -> Option<String> {
         (id, "") => format!("{id}: critical"),
         (id, reason) => format!("{id}: {reason}"),
     };
-    Some(reason.chars().take(MAX_REASON_CHARS).collect())
+    Some(shorten(&reason))
 }
 
-/// Adds as many addresses and failure reasons as fit in the record. Addresses take priority because
-/// clients need them to connect.
+fn shorten(reason: &str) -> String {
+    if reason.chars().count() <= MAX_REASON_CHARS {
+        return reason.to_owned();
+    }
+    reason.chars().take(MAX_REASON_CHARS - 1).chain(['…']).collect()
+}
+
+/// Adds as many addresses and reasons as fit in the record. Addresses take priority because clients
+/// need them to connect.
 fn add_details(
     record: &mut Record,
     addresses: Vec<(&String, IpAddr)>,
+    maintenance: Option<&str>,
     reasons: Vec<(&String, String)>,
 ) {
     let mut room = MAX_RECORD_BYTES.saturating_sub(record.encoded_len());
@@ -128,6 +153,13 @@ fn add_details(
         {
             room = rest;
             record.services.insert(service.clone().with_address(&address));
+        }
+    }
+    if let Some(reason) = maintenance {
+        let reason = shorten(reason);
+        if let Some(rest) = room.checked_sub(maintenance::TAG.len() + reason.len() + LENGTH_BYTES) {
+            room = rest;
+            record.tags.insert(maintenance::TAG, &reason);
         }
     }
     for (id, reason) in reasons {

@@ -98,6 +98,11 @@ impl LocalService {
         self.active().is_some_and(|active| active.holder().is_some())
     }
 
+    /// Returns whether a check or a lease would show that the service has stopped.
+    pub(super) fn is_monitored(&self) -> bool {
+        self.is_leased() || self.active_checks().any(Check::is_monitoring)
+    }
+
     /// Returns whether the service is out on request: through its status, or by maintenance.
     pub(super) fn is_paused(&self) -> bool {
         let wanted = self.active().map(Registration::wanted_status);
@@ -248,6 +253,10 @@ impl LocalService {
     /// long.
     pub(super) fn expire(&mut self, step: Step) {
         if self.deregistration_deadline().is_some_and(|deadline| deadline <= step.now) {
+            // As in Consul, a service from a file returns with the next reload or restart.
+            if self.active().is_some_and(|active| active.source == Source::File) {
+                self.configured = None;
+            }
             return self.deregister();
         }
         for check in self.checks.values_mut() {

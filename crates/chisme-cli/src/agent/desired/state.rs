@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chisme::Service;
 
 use super::change::{Change, Refusal};
-use super::check::{Check, CheckKind, CheckResult, ProbeId};
+use super::check::{Check, CheckKind, CheckResult, ExitOne, ProbeId, Reaction};
 use super::service::{Checks, LocalService};
 use super::step::{Revision, RunTime, Step};
 use crate::api::health_check::CheckPlan;
@@ -60,6 +60,9 @@ pub(crate) struct Applied {
 pub(crate) struct Probe<'a> {
     pub(crate) id: ProbeId,
     pub(crate) plan: &'a CheckPlan,
+    pub(crate) exit_one: ExitOne,
+    /// What earlier runs have found, also before the agent's restart.
+    pub(crate) reaction: Reaction,
     /// The service being checked, or `None` for a node check.
     pub(crate) service: Option<&'a Service>,
 }
@@ -73,6 +76,17 @@ impl DesiredState {
 
     pub(crate) const fn tags(&self) -> &BTreeMap<String, String> {
         &self.tags
+    }
+
+    /// Returns the IDs of the configured services that a client has deregistered.
+    pub(crate) fn deregistered_from_file(&self) -> Vec<&str> {
+        let mut ids = Vec::new();
+        for (id, service) in &self.services {
+            if service.configured.is_some() && service.active().is_none() {
+                ids.push(id.as_str());
+            }
+        }
+        ids
     }
 
     /// Returns the checks that have an ID, each paired with its service (`None` for node checks).
@@ -245,6 +259,7 @@ impl DesiredState {
 impl<'a> Probe<'a> {
     fn of(check: &'a Check, service: Option<&'a Service>) -> Option<Self> {
         let CheckKind::Probe(plan) = check.kind() else { return None };
-        Some(Self { id: check.probe_id, plan, service })
+        let exit_one = if check.is_from_file { ExitOne::Warns } else { ExitOne::Fails };
+        Some(Self { id: check.probe_id, plan, exit_one, reaction: check.result.reaction, service })
     }
 }

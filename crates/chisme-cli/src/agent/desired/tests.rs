@@ -37,7 +37,7 @@ impl Host {
         let loaded = DesiredState::from_file(saved);
         let mut host = Self { state: loaded.state, ..Self::default() };
         let services = [("file".to_owned(), spec(json!({ "port": 1 })))].into();
-        host.apply(Change::Configure { tags: BTreeMap::new(), services });
+        host.apply(Change::Configure { tags: BTreeMap::new(), services, checks: Vec::new() });
         host.state.start();
         (host, loaded.lost)
     }
@@ -255,6 +255,7 @@ fn consul_registration_keeps_configured_checks() {
     let mut host = Host::new();
     let web = spec(json!({ "port": 80, "check": { "target": "port" } }));
     host.apply(Change::Configure {
+        checks: Vec::new(),
         tags: BTreeMap::new(),
         services: [("web".to_owned(), web)].into(),
     });
@@ -386,7 +387,7 @@ impl Host {
     fn with_everything() -> Self {
         let mut host = Self::new();
         let services = [("file".to_owned(), spec(json!({ "port": 1 })))].into();
-        host.apply(Change::Configure { tags: BTreeMap::new(), services });
+        host.apply(Change::Configure { tags: BTreeMap::new(), services, checks: Vec::new() });
         host.set_status("file", ServiceStatus::Draining);
         host.apply(Change::ReplaceTags([("zone".to_owned(), "a".to_owned())].into()));
         host.apply(Change::PutCheck(Scope::Node, ttl_check("disk", Health::Passing)));

@@ -200,7 +200,7 @@ fn describe_maintenance(check: &Check) -> String {
     }
 }
 
-fn describe_check(check: &Check) -> String {
+pub(super) fn describe_check(check: &Check) -> String {
     match check.output() {
         "" => describe_result(check),
         output => format!("{}: {output}", describe_result(check)),
@@ -208,7 +208,7 @@ fn describe_check(check: &Check) -> String {
 }
 
 /// Describes a check that is not passing, without its output, which may contain secrets.
-fn describe_result(check: &Check) -> String {
+pub(super) fn describe_result(check: &Check) -> String {
     let name = match check.kind() {
         CheckKind::Probe(plan) if check.id().is_empty() => plan.target.label(),
         _ => check.id().to_owned(),

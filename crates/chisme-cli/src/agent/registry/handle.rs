@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chisme::Cluster;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -34,7 +35,8 @@ pub(crate) struct Registry {
 
 impl Registry {
     /// Spawns a task on the current runtime to manage `state`, and a thread to save the state to
-    /// `files`. The node must already have been started with `state.record()`.
+    /// `files`. The node must already have been started with `state.record()`. A server
+    /// fails its `port` check after it has been silent for `max_freeze`.
     ///
     /// # Errors
     /// Fails if the thread cannot be spawned.
@@ -43,6 +45,7 @@ impl Registry {
         mut state: DesiredState,
         files: StateFiles,
         dialer: Dialer,
+        max_freeze: Duration,
     ) -> io::Result<Self> {
         state.start();
         let state = Arc::new(state);
@@ -50,7 +53,7 @@ impl Registry {
         let (sender, requests) = mpsc::channel(MAX_QUEUED_REQUESTS);
         let task = Task {
             locations: Locations::new(cluster.clone(), dialer.clone()),
-            probes: Probes::new(cluster.clone(), dialer),
+            probes: Probes::new(cluster.clone(), dialer, max_freeze),
             cluster,
             state: watch::Sender::new(state),
             requests,

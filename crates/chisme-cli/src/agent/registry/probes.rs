@@ -1,11 +1,14 @@
 //! Runs one task for each probe in the desired state.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use chisme::Cluster;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use crate::agent::checks::hang::HangWatch;
+use crate::agent::checks::probe::Prober;
 use crate::agent::checks::published::PublishedPort;
 use crate::agent::checks::schedule;
 use crate::agent::checks::tcp::Dialer;
@@ -19,6 +22,8 @@ pub(super) type Report = (ProbeId, CheckResult);
 pub(super) struct Probes {
     cluster: Cluster,
     dialer: Dialer,
+    /// How long a server may be silent before it counts as hung.
+    max_freeze: Duration,
     running: BTreeMap<ProbeId, Running>,
     sender: mpsc::Sender<Report>,
     reports: mpsc::Receiver<Report>,
@@ -32,9 +37,9 @@ struct Running {
 }
 
 impl Probes {
-    pub(super) fn new(cluster: Cluster, dialer: Dialer) -> Self {
+    pub(super) fn new(cluster: Cluster, dialer: Dialer, max_freeze: Duration) -> Self {
         let (sender, reports) = mpsc::channel(MAX_CHECKS);
-        Self { cluster, dialer, running: BTreeMap::new(), sender, reports }
+        Self { cluster, dialer, max_freeze, running: BTreeMap::new(), sender, reports }
     }
 
     /// Starts new probes and stops any that are no longer in `wanted`.
@@ -57,12 +62,15 @@ impl Probes {
     }
 
     fn start(&self, probe: Probe<'_>) -> Running {
-        let Probe { id, plan, service } = probe;
+        let Probe { id, plan, exit_one, reaction, service } = probe;
         let port = service.map(|service| PublishedPort::new(self.cluster.clone(), service.clone()));
+        let hangs = HangWatch::new(reaction, self.max_freeze);
+        let prober =
+            Prober { plan: plan.clone(), exit_one, dialer: self.dialer.clone(), port, hangs };
         let sender = self.sender.clone();
         let report = async move |result| _ = sender.send((id, result)).await;
         let mut task = JoinSet::new();
-        task.spawn(schedule::repeat(plan.clone(), self.dialer.clone(), port, report));
+        task.spawn(schedule::repeat(prober, report));
         Running { endpoint: service.map(endpoint), _task: task }
     }
 }

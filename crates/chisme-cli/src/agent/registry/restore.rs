@@ -6,6 +6,7 @@ use chisme_terminal::{UsageError, io_message};
 
 use super::files::{Age, StateFiles};
 use super::task::log;
+use crate::agent::consul::files::Definitions;
 use crate::agent::desired::change::Change;
 use crate::agent::desired::saved::Loaded;
 use crate::agent::desired::state::DesiredState;
@@ -26,11 +27,13 @@ pub(crate) struct Restored {
 /// Builds the change that applies the configuration file's tags and services.
 ///
 /// # Errors
-/// Fails if the change is refused even when applied to an empty state.
+/// Fails if one of Consul's files is invalid, or if the change is refused even
+/// when applied to an empty state.
 pub(crate) fn configuration(settings: &Settings) -> Result<Change, UsageError> {
     let path = &settings.sources.config.path;
-    let change =
-        Change::Configure { tags: settings.tags.clone(), services: settings.services.clone() };
+    let Definitions { services, checks } =
+        Definitions::new(settings.services.clone(), &settings.sources.config.consul_files)?;
+    let change = Change::Configure { tags: settings.tags.clone(), services, checks };
     match DesiredState::default().apply(change.clone(), RunTime::default()) {
         Ok(_) => Ok(change),
         Err(refusal) => Err(UsageError::new(format!("`service` in {}: {refusal}", tilde(path)))),

@@ -80,8 +80,9 @@ impl Reloader {
         // rejected as too large. There is no need to wait until they are saved, since a restart
         // applies the configuration file again.
         state.registry.submit(configuration(&settings)?).await?;
-        let has_new_record =
-            settings.services != self.settings.services || settings.tags != self.settings.tags;
+        let has_new_record = settings.services != self.settings.services
+            || settings.tags != self.settings.tags
+            || settings.sources.config.consul_files != self.settings.sources.config.consul_files;
         if has_new_record {
             tracing::info!("reload: reloaded the tags and services from the configuration file");
         }
@@ -112,7 +113,7 @@ impl Reloader {
         let restart_needed = settings.restart_needed(&self.at_startup);
         let mut warnings = warnings(&settings);
         let desired = state.registry.state();
-        for id in settings.services.keys().filter(|id| desired.service_status(id).is_none()) {
+        for id in desired.deregistered_from_file() {
             warnings.push(format!(
                 "the service {id} stays deregistered: change its entry in the configuration, or register it again"
             ));

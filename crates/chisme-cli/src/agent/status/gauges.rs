@@ -14,8 +14,16 @@ pub(crate) fn render(report: &StatusReport, state: &DesiredState) -> String {
         describe_gauge!("chisme_ready", "1 if the agent is ready");
         gauge!("chisme_ready").set(u8::from(report.not_ready.is_none()));
 
-        describe_gauge!("chisme_problems", "Problems that `chisme status` lists");
-        gauge!("chisme_problems").set(u32::try_from(report.problems.len()).unwrap_or(u32::MAX));
+        describe_gauge!(
+            "chisme_problems",
+            "Problems that `chisme status` lists, except failing checks"
+        );
+        // `chisme_local_services` has the failing services, which must not raise two alerts.
+        let problems = report.problems.len() - report.check_problems;
+        gauge!("chisme_problems").set(u32::try_from(problems).unwrap_or(u32::MAX));
+
+        describe_gauge!("chisme_maintenance", "1 if the node is in maintenance");
+        gauge!("chisme_maintenance").set(u8::from(report.maintenance.is_some()));
 
         describe_gauge!("chisme_local_services", "Instances on this node, by service and status");
         for service in state.record().services.values() {

@@ -3,6 +3,8 @@
 //! `chisme status`, the status page, systemd's status line and the gauge `chisme_problems` all show
 //! this list. It is computed from the current state, so a problem ends with its cause. Past events
 //! belong in `notices` instead. Any client can read the list, so it must not contain secrets.
+//!
+//! The report puts the failing checks of services before this list. They have their own gauge.
 
 use std::time::{Instant, SystemTime};
 

@@ -7,6 +7,7 @@ use chisme::{MemberState, Stopped};
 
 use super::problems;
 use crate::agent::AgentState;
+use crate::agent::desired::findings::CheckOutput;
 use crate::api::health::Health;
 use crate::api::status::{KeyRow, SeedRow, StatusReport};
 
@@ -15,9 +16,11 @@ impl AgentState {
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
-    pub(crate) async fn report(&self) -> Result<StatusReport, Stopped> {
+    pub(crate) async fn report(&self, output: CheckOutput) -> Result<StatusReport, Stopped> {
         let status = self.cluster.status().await?;
         let snapshot = self.cluster.snapshot();
+        let desired = self.registry.state();
+        let failures = desired.failures(output);
         let origins = self.origins.lock().clone();
 
         let mut down = 0;
@@ -50,18 +53,21 @@ impl AgentState {
             encrypt: status.node.encryption.to_string(),
             health: Health::of(&self.cluster),
             not_ready: self.cluster.readiness().err().map(|why| why.to_string()),
-            maintenance: self.registry.state().maintenance().map(str::to_owned),
+            maintenance: desired.maintenance().map(str::to_owned),
             up: snapshot.members().len(),
             down,
             left,
             seeds_from: origins.seeds.clone(),
             seeds: status.seeds.iter().map(SeedRow::of).collect(),
             rejections,
-            problems: Vec::new(),
+            check_problems: failures.len(),
+            problems: failures,
+            blind_checks: desired.blind_checks(),
             notices: Vec::new(),
             counters: status.counters(),
         };
-        report.problems = problems::list(self, &status, &report).await;
+        let problems = problems::list(self, &status, &report).await;
+        report.problems.extend(problems);
         report.notices = self.notices.lock().list();
         report.notices.extend(self.refusals.notices());
         report.notices.sort_by(|one, other| one.at.cmp(&other.at));

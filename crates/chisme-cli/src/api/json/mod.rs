@@ -10,10 +10,14 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use chisme::internal::{InstanceExt, MemberExt};
-use chisme_proto::{MemberState, NodeName, Reachability, Record, RecordError, Session};
+use chisme_proto::{
+    MemberState, NodeName, Reachability, Record, RecordError, Session, is_unchecked,
+    mark_as_unchecked,
+};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::down_cause::DownCause;
+use super::maintenance;
 
 /// A cluster member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,6 +75,10 @@ pub(crate) struct Member {
     /// only if true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) record_unknown: bool,
+    /// The reason, which may be empty, if the member is in maintenance. Absent otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(crate) maintenance: Option<String>,
     /// The member's tags. A member that is down or has left keeps its last tags for a while.
     #[serde(default)]
     #[cfg_attr(test, schema(required))]
@@ -116,6 +124,10 @@ pub(crate) struct Service {
     #[serde(default)]
     #[cfg_attr(test, schema(required))]
     pub(crate) metadata: BTreeMap<String, String>,
+    /// Whether its agent has neither a health check nor a lease for the service, and so would not
+    /// notice that it has stopped. Present only if true.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) unchecked: bool,
 }
 
 /// An instance of a service, running on one member.
@@ -163,6 +175,7 @@ impl Member {
             same_host: member.is_on_this_host && !member.is_local,
             rtt_us: member.rtt().map(|rtt| u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX)),
             record_unknown: !member.is_record_known,
+            maintenance: maintenance::reason(member).map(str::to_owned),
             tags: BTreeMap::new(),
             services: Vec::new(),
         }
@@ -181,7 +194,7 @@ fn reachability(member: &chisme::Member) -> Reachability {
 impl From<chisme::Member> for Member {
     fn from(member: chisme::Member) -> Self {
         Self {
-            tags: member.tags().to_map(),
+            tags: maintenance::other_tags(&member),
             services: member.services().map(Service::from).collect(),
             ..Self::without_record(&member)
         }
@@ -206,6 +219,9 @@ impl TryFrom<Member> for chisme::Member {
             None => Reachability::Reachable,
         };
         let mut record = Record::default().with_tags((&json.tags).into());
+        if let Some(reason) = &json.maintenance {
+            record.tags.insert(maintenance::TAG, reason);
+        }
         for service in json.services {
             record = record.with_service(service.try_into().map_err(|e| invalid("services", e))?);
         }
@@ -248,6 +264,7 @@ impl From<&chisme_proto::Service> for Service {
             status: service.status().to_string(),
             weight: service.weight(),
             metadata: service.metadata().to_map(),
+            unchecked: is_unchecked(service),
         }
     }
 }
@@ -266,6 +283,9 @@ impl TryFrom<Service> for chisme_proto::Service {
         service.metadata_mut().extend(json.metadata);
         if !json.id.is_empty() {
             service = service.with_id(&json.id);
+        }
+        if json.unchecked {
+            service = mark_as_unchecked(service);
         }
         Ok(service)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chisme_terminal::{Table, complain, out, stdout_has_colours};
 
 use crate::client::connection::Client;
-use crate::client::tables::or_dash;
+use crate::client::tables::render;
 
 /// Runs `chisme leaders`.
 pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
@@ -25,14 +25,14 @@ pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode>
         }
         table.add_row([
             job.name.into(),
-            or_dash(job.leader.unwrap_or_default()).into(),
+            job.leader.as_deref().unwrap_or("-").into(),
             job.majority.to_string().into(),
             job.voters.to_string().into(),
             format!("{:?}", Duration::from_millis(job.lease_ms)).into(),
-            or_dash(job.term.map(|term| term.to_string()).unwrap_or_default()).into(),
+            job.term.map(|term| term.to_string()).unwrap_or_default().into(),
             job.candidates.join(",").into(),
         ]);
     }
-    out(&format!("{}\n", table.render()))?;
+    out(&format!("{}\n", render(table, &["CANDIDATES", "TERM"])))?;
     Ok(ExitCode::SUCCESS)
 }

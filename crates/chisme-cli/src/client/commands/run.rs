@@ -25,7 +25,7 @@ use crate::api::services::ServiceSpec;
 use crate::client::candidacy::{Candidacy, NOT_RENEWED, Phase, Term};
 use crate::client::connection::MAX_WAIT_TIMEOUT;
 use crate::client::lease::{LEASE_TTL, Registration, validate};
-use crate::client::stdio::notice;
+use crate::client::stdio::{notice, warn};
 use crate::config::flags::{RunArgs, Target, remove_secrets};
 use crate::process::deadline::DeadlineSender;
 use crate::process::orphans::{GiveUp, Orphans, Survivors, kill_until_gone};
@@ -175,7 +175,7 @@ impl Runner<'_> {
             let orphans = self.orphans.clone();
             self.kill_all(move || orphans.running(&groups), &must_exit).await?;
             let Some(why) = lost else { return Ok(status) };
-            notice(&format!("this node lost leadership and stopped the program: {why}"));
+            warn(&format!("this node lost leadership and stopped the program: {why}"));
             if must_exit.load(Ordering::SeqCst) {
                 return Ok(status);
             }

@@ -26,6 +26,9 @@ pub(crate) async fn status(agent: &Client, json: bool) -> anyhow::Result<ExitCod
 /// Formats the report as labelled lines.
 fn text(report: &StatusReport, socket: &Path) -> String {
     let mut lines: Vec<(&str, String)> = Vec::new();
+    for problem in &report.problems {
+        lines.push(("problem", problem.clone()));
+    }
     let name = format!("{} (pid {}, session {})", report.name, report.pid, report.session);
     lines.push(("node", name));
     lines.push(("state", report.health.state.to_string()));
@@ -35,6 +38,9 @@ fn text(report: &StatusReport, socket: &Path) -> String {
     if let Some(reason) = &report.maintenance {
         let reason = if reason.is_empty() { "no reason was given" } else { reason };
         lines.push(("maintenance", format!("{reason} (until `chisme maintenance off`)")));
+    }
+    for check in &report.blind_checks {
+        lines.push(("check", check.clone()));
     }
     lines.push(("socket", socket.display().to_string()));
     lines.push(("cluster", report.cluster.clone()));
@@ -63,9 +69,6 @@ fn text(report: &StatusReport, socket: &Path) -> String {
         for finding in describe_contacts(&seed.findings) {
             lines.push(("seed address", finding));
         }
-    }
-    for problem in &report.problems {
-        lines.push(("problem", problem.clone()));
     }
     for (reason, count) in &report.rejections {
         let mut text = format!("{count} datagrams: {reason}");
@@ -204,6 +207,8 @@ mod tests {
             }],
             rejections: BTreeMap::from([("unknown_key".to_owned(), 12)]),
             problems: Vec::new(),
+            check_problems: 0,
+            blind_checks: Vec::new(),
             notices: vec![Notice {
                 at: "2026-11-23T15:00:00.000Z".to_owned(),
                 kind: EventKind::Refused,

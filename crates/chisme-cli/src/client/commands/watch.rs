@@ -190,17 +190,24 @@ fn lines(
     lines
 }
 
-/// Appends a table of at most `max_rows` lines. If the table has to be truncated, its last line
+/// Appends a table of at most `max_lines` lines. If the table has to be truncated, its last line
 /// says how many rows were omitted.
-fn add_table(lines: &mut Vec<String>, table: &str, max_rows: usize) {
-    let rows: Vec<&str> = table.lines().collect();
-    if rows.len() <= max_rows {
-        lines.extend(rows.into_iter().map(str::to_owned));
+fn add_table(lines: &mut Vec<String>, table: &str, max_lines: usize) {
+    let all: Vec<&str> = table.lines().collect();
+    if all.len() <= max_lines {
+        lines.extend(all.into_iter().map(str::to_owned));
         return;
     }
-    let shown = max_rows.saturating_sub(1);
-    lines.extend(rows[..shown].iter().map(|row| (*row).to_owned()));
-    lines.push(format!("... and {} more", rows.len() - shown));
+    let end = all[..max_lines].iter().rposition(|line| begins_row(line)).unwrap_or(0);
+    let (shown, omitted) = all.split_at(end);
+    lines.extend(shown.iter().map(|line| (*line).to_owned()));
+    let rows = omitted.iter().filter(|line| begins_row(line)).count();
+    lines.push(format!("... and {rows} more"));
+}
+
+/// The details of a row are indented below it.
+fn begins_row(line: &str) -> bool {
+    !line.starts_with(' ')
 }
 
 #[cfg(test)]
@@ -212,6 +219,9 @@ mod tests {
         let mut lines = Vec::new();
         add_table(&mut lines, "NAME\na\nb\nc", 4);
         assert_eq!(lines, ["NAME", "a", "b", "c"]);
+        lines.clear();
+        add_table(&mut lines, "NAME\na\nb\n  reason\nc\n  reason", 4);
+        assert_eq!(lines, ["NAME", "a", "... and 2 more"]);
         lines.clear();
         add_table(&mut lines, "NAME\na\nb\nc\nd", 3);
         assert_eq!(lines, ["NAME", "a", "... and 3 more"]);

@@ -137,7 +137,8 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_name = "DURATION", value_parser = values::down_after, default_value = "4s", help_heading = "Members")]
     pub(crate) down_after: Duration,
     /// How long this agent may be frozen while its host answers, from --down-after to 1h. All peers
-    /// honour this value. [default: 10s, or --down-after if that is longer]
+    /// honour this value. A server may be silent for as long before it fails a `port` check.
+    /// [default: 10s, or --down-after if that is longer]
     #[arg(long, value_name = "DURATION", value_parser = values::max_freeze, help_heading = "Members")]
     pub(crate) max_freeze: Option<Duration>,
     /// Maximum number of other members; further nodes are rejected. Use the same value on all
@@ -203,8 +204,9 @@ pub(crate) struct AgentArgs {
     pub(crate) dns_ttl: Duration,
 
     // Process
-    /// TOML configuration file with agent settings, or a directory of *.toml files. Their tags and
-    /// services add up, and anything that two files set is an error.
+    /// TOML configuration file with agent settings, or a directory of *.toml files and of Consul's
+    /// *.json service files. Their tags and services add up, and anything that two files set is an
+    /// error.
     #[arg(long, value_name = "FILE|DIR", help_heading = "Process")]
     pub(crate) config: Option<PathBuf>,
     /// Print cluster events to stdout in this format.

@@ -303,7 +303,7 @@ pub(crate) enum Command {
     /// Take this node's services and leaders out of service, or put them back.
     #[command(after_help = "Examples:\n  chisme maintenance on --reason 'kernel update'\n  \
         chisme maintenance off\n\n\
-        `chisme status` shows the maintenance. With --data-dir, it lasts across reboots.")]
+        `chisme members` shows the maintenance on all hosts. With --data-dir, it lasts across reboots.")]
     Maintenance {
         #[command(subcommand)]
         command: MaintenanceCommand,
@@ -362,7 +362,8 @@ pub(crate) enum MaintenanceCommand {
         after_help = "Example:\n  chisme maintenance on --reason 'disk swap'"
     )]
     On {
-        /// Reason to show in this node's log and status.
+        /// Reason for the maintenance. All members, and the clients of their agents, can see its
+        /// first 120 characters.
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
     },

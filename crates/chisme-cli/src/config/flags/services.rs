@@ -115,13 +115,18 @@ pub(crate) struct CheckArgs {
     /// Health check that the agent runs: http(s)://HOST:PORT/PATH, tcp://HOST:PORT,
     /// grpc://HOST:PORT[/SERVICE], exec:COMMAND, or `port` for the published address. The instance
     /// is excluded from discovery while a check fails (repeatable).
+    ///
+    /// Prefer an HTTP or gRPC check, because it tests your handlers. `port`, the default of `chisme
+    /// run`, sees a closed port, and after the agent's --max-freeze also a stopped process or a
+    /// blocked accept loop. It misses deadlocked handlers, and a hung server behind a proxy. tcp://
+    /// sees only a closed port.
     #[arg(long, value_name = "CHECK")]
     check: Vec<CheckTarget>,
-    /// Time within which the health check detects a failed service, even if the service hangs.
+    /// Time within which a check that fails or gets no response takes the service out.
     #[arg(long, value_name = "TIME", default_value = "2s", requires = "check")]
     #[arg(value_parser = values::duration)]
     interval: Duration,
-    /// Timeout for a single health check. [default: 1s, or half of a shorter --interval]
+    /// Timeout for a single health check. [default: half of --interval, and at most 10s]
     #[arg(long, value_name = "TIME", requires = "check", value_parser = values::duration)]
     check_timeout: Option<Duration>,
     /// Skip certificate verification in https checks. By default the certificate must be trusted by

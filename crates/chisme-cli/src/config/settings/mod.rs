@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use chisme::NodeName;
 use chisme_proto::{MAX_SEEDS, Record};
@@ -49,6 +50,8 @@ pub(crate) struct Settings {
     /// The advertised addresses. Addresses given as host names are not included until the agent
     /// resolves them.
     pub(crate) advertise: Vec<SocketAddr>,
+    /// `--max-freeze`, or its default.
+    pub(crate) max_freeze: Duration,
     /// The seeds. Empty for `--connect none`.
     pub(crate) seeds: Vec<SeedSetting>,
     /// The tags from the configuration file and `--tag`.
@@ -86,15 +89,14 @@ impl Settings {
             let dns = sources.origin("dns");
             return Err(UsageError::new(format!("{http} and {dns} cannot have the same address")));
         }
-        if let Some(time) = args.max_freeze
-            && chisme_proto::Detector::new(args.down_after, Some(time)).is_err()
-        {
+        let Ok(detector) = chisme_proto::Detector::new(args.down_after, args.max_freeze) else {
+            let time = args.max_freeze.unwrap_or_default();
             return Err(UsageError::new(format!(
                 "{}: \"{time:?}\" is out of range: expected a duration from {:?} (--down-after) to 1h",
                 sources.origin("max_freeze"),
                 args.down_after
             )));
-        }
+        };
         let advertise = without_host_names(&args.advertise).map_err(|problem| {
             UsageError::new(format!("{}: {problem}", sources.origin("advertise")))
         })?;
@@ -104,6 +106,7 @@ impl Settings {
             cookie: cookie_sources(&args, &sources)?,
             bind: bind_addresses(&args, &sources)?,
             advertise,
+            max_freeze: detector.busy_timeout,
             seeds: seeds(&args, &sources)?,
             tags: tags(&args, &sources)?,
             services,

@@ -12,11 +12,13 @@ use chisme::internal::InstanceExt;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::check_status::CheckStatus;
-use super::definition::{CheckDefinition, CheckUpdate, ServiceDefinition, parse, shorten};
 use super::parameters::{ConsulQuery, parse_switch};
 use super::rows::{AgentConfig, AgentSelf, CheckRow, MemberRow, ServiceRow};
 use crate::agent::AgentState;
+use crate::agent::consul::check_status::CheckStatus;
+use crate::agent::consul::definition::{
+    CheckDefinition, CheckUpdate, Origin, ServiceDefinition, parse, shorten,
+};
 use crate::agent::desired::change::{Change, OtherChecks, Scope};
 use crate::http::access::Reader;
 use crate::http::errors::problem;
@@ -152,7 +154,9 @@ pub(crate) async fn register_service(
         Some(Ok(false)) | None => OtherChecks::Keep,
         Some(Err(error)) => return problem(StatusCode::BAD_REQUEST, error),
     };
-    let (service, checks) = match parse(body).and_then(ServiceDefinition::translate) {
+    let translated =
+        parse::<ServiceDefinition>(body).and_then(|one| one.translate(Origin::Request));
+    let (service, checks) = match translated {
         Ok(translated) => translated,
         Err(error) => return problem(StatusCode::BAD_REQUEST, error),
     };
@@ -170,7 +174,7 @@ pub(crate) async fn register_check(
     State(shared): State<HandlerState>,
     JsonBody(body): JsonBody<Value>,
 ) -> Response {
-    match parse(body).and_then(CheckDefinition::translate) {
+    match parse::<CheckDefinition>(body).and_then(|check| check.translate(Origin::Request)) {
         Ok((scope, check)) => apply(&shared, Change::PutCheck(scope, check)).await,
         Err(error) => problem(StatusCode::BAD_REQUEST, error),
     }

@@ -11,11 +11,11 @@ use axum::response::Response;
 use chisme::{Instance, Service, Snapshot};
 
 use super::blocking_query::{BlockingQuery, index_of};
-use super::check_status::CheckStatus;
 use super::parameters::{ConsulQuery, nodes_named};
 use super::rows::{CheckRow, HealthRow, instance_health, serf_health};
 use crate::agent::catalog;
 use crate::agent::catalog::versions::{Scope, View};
+use crate::agent::consul::check_status::CheckStatus;
 use crate::http::errors::problem;
 use crate::http::json_list::LazyJson;
 #[cfg(test)]
@@ -38,6 +38,7 @@ struct Selected<'a> {
     members: Vec<usize>,
     /// The selected instances, and whether each one's synthetic check is listed.
     instances: Vec<(Entry<'a>, bool)>,
+    /// This agent's own checks, and the maintenance of other members.
     registered: Vec<CheckRow>,
 }
 
@@ -179,6 +180,7 @@ fn checks_of(
 ) -> Vec<CheckRow> {
     let Instance { member, service, .. } = instance;
     let mut rows = vec![CheckRow::of_member(member)];
+    rows.extend(CheckRow::of_maintenance(member));
     if member.is_local {
         let own = registered.iter().filter(|row| row.applies_to(service.id()));
         rows.extend(own.cloned());
@@ -198,6 +200,12 @@ impl Selection {
         let query = &request.query;
         let mut members = self.members(snapshot, query);
         let mut entries = self.entries(snapshot, query, &members);
+        let mut registered = self.registered(view, request);
+        if self.has_status(CheckStatus::Critical) {
+            for &position in &members {
+                registered.extend(CheckRow::of_maintenance(&snapshot.members()[position]));
+            }
+        }
         members.retain(|&position| self.has_status(serf_health(&snapshot.members()[position]).0));
         entries.retain(|entry| self.has_status(instance_health(entry.instance, entry.exclusion)));
         if self.service.is_none() && query.near(snapshot).is_none() {
@@ -215,7 +223,7 @@ impl Selection {
             let has_own_checks = member.is_local && checked.contains(service.id());
             instances.push((entry, entry.exclusion.is_some() || !has_own_checks));
         }
-        Selected { members, instances, registered: self.registered(view, request) }
+        Selected { members, instances, registered }
     }
 
     /// Returns the selected checks among those that are registered on this agent.

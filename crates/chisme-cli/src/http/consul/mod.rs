@@ -4,8 +4,6 @@
 pub(super) mod agent; // handlers for `/v1/agent` and `/v1/status`
 mod blocking_query; // requests that wait for a change, and share their response
 pub(super) mod catalog; // handlers for `/v1/catalog`
-mod check_status; // Consul's three check states
-mod definition; // request bodies
 pub(super) mod health; // handlers for `/v1/health`
 mod parameters; // query strings
 mod rows; // responses

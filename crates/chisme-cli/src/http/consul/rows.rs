@@ -16,10 +16,12 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::blocking_query::index_of;
-use super::check_status::CheckStatus;
-use super::definition::{EXTRA_PREFIX, TAG_OVERRIDE_KEY, TAGGED_ADDRESSES_KEY};
+use crate::agent::consul::check_status::CheckStatus;
+use crate::agent::consul::definition::{EXTRA_PREFIX, TAG_OVERRIDE_KEY, TAGGED_ADDRESSES_KEY};
+use crate::agent::desired::change::Scope;
 use crate::agent::desired::check::Check;
 use crate::agent::desired::state::DesiredState;
+use crate::api::maintenance;
 use crate::api::service_tags::tags;
 use crate::api::services::FAILURE_KEY;
 use crate::dns::host_name;
@@ -195,7 +197,7 @@ impl NodeRow {
             address: address(member),
             datacenter: cluster.to_owned(),
             tagged_addresses,
-            meta: member.tags().to_map(),
+            meta: maintenance::other_tags(member),
             create_index: 1,
             modify_index,
         }
@@ -205,7 +207,7 @@ impl NodeRow {
 impl MemberRow {
     pub(super) fn new(member: &Member, cluster: &str) -> Self {
         let addr = member.addr();
-        let mut tags = member.tags().to_map();
+        let mut tags = maintenance::other_tags(member);
         tags.insert("dc".to_owned(), cluster.to_owned());
         Self {
             name: host_name(&member.name),
@@ -297,6 +299,19 @@ impl CheckRow {
             output: output.to_owned(),
             ..Self::default()
         }
+    }
+
+    /// Returns the check of another member that is in maintenance, as its own agent lists it.
+    pub(super) fn of_maintenance(member: &Member) -> Option<Self> {
+        let reason = maintenance::reason(member).filter(|_| !member.is_local)?;
+        Some(Self {
+            node: host_name(&member.name),
+            check_id: Scope::Node.maintenance_id(),
+            name: Scope::Node.maintenance_name().to_owned(),
+            status: CheckStatus::Critical,
+            notes: reason.to_owned(),
+            ..Self::default()
+        })
     }
 
     /// Returns a synthetic check that mirrors an instance's status.

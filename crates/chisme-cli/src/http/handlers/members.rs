@@ -119,6 +119,9 @@ pub(crate) async fn forget(
 ) -> Response {
     let name = match find_member(&shared.agent.cluster.snapshot(), &request.name) {
         Ok(name) => name,
+        Err(error @ LookupError::Unknown(_)) => {
+            return problem(StatusCode::NOT_FOUND, format!("{error}. {WHERE_TO_FORGET}"));
+        }
         Err(error) => return error.into_response(),
     };
     match shared.agent.cluster.forget(&name).await {
@@ -128,13 +131,13 @@ pub(crate) async fn forget(
         }
         Ok(false) => problem(
             StatusCode::NOT_FOUND,
-            format!(
-                "{name} is not down in this agent's list: only an agent that lists it as down can forget it"
-            ),
+            format!("{name} is not down in this agent's list. {WHERE_TO_FORGET}"),
         ),
         Err(stopped) => or_stopped::<()>(Err(stopped)),
     }
 }
+
+const WHERE_TO_FORGET: &str = "Only an agent that lists a member as down can forget it, and a new or restarted agent knows no dead members: run this on a host whose agent has been running since before the member died";
 
 #[derive(Debug, thiserror::Error)]
 enum LookupError {

@@ -9,6 +9,7 @@ use chisme::{Cluster, NodeState, Stopped};
 use chisme_proto::Subject;
 use tokio::task::JoinSet;
 
+use crate::agent::desired::findings::CheckOutput;
 use crate::agent::status::gauges;
 use crate::api::health::Health;
 use crate::api::status::{Readiness, ReadinessQuery, StatusReport};
@@ -124,7 +125,9 @@ async fn report(shared: HandlerState) -> Result<Result<StatusReport, Stopped>, P
     let mut task = JoinSet::new();
     task.spawn(panics::isolate_async(async move {
         let _reporting = shared.reporting.lock().await;
-        shared.agent.report().await
+        let output =
+            if shared.access == Access::Full { CheckOutput::Shown } else { CheckOutput::Hidden };
+        shared.agent.report(output).await
     }));
     let Some(Ok(report)) = task.join_next().await else { return Err(Panicked) };
     report

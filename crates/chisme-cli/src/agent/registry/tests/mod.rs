@@ -357,7 +357,7 @@ fn change(request: &Request) -> Change {
             for (&id, &definition) in &file.services {
                 services.insert(id.to_owned(), spec(id, definition));
             }
-            Change::Configure { tags: tags.into_iter().collect(), services }
+            Change::Configure { tags: tags.into_iter().collect(), services, checks: Vec::new() }
         }
     }
 }

@@ -20,9 +20,9 @@ use crate::api::health_check::{CheckPlan, CheckTarget};
 use crate::api::http_request::{Body, Headers, HttpMethod};
 
 /// The prefix of the metadata keys that store Consul-only service fields.
-pub(super) const EXTRA_PREFIX: &str = "consul.";
-pub(super) const TAGGED_ADDRESSES_KEY: &str = "consul.TaggedAddresses";
-pub(super) const TAG_OVERRIDE_KEY: &str = "consul.EnableTagOverride";
+pub(crate) const EXTRA_PREFIX: &str = "consul.";
+pub(crate) const TAGGED_ADDRESSES_KEY: &str = "consul.TaggedAddresses";
+pub(crate) const TAG_OVERRIDE_KEY: &str = "consul.EnableTagOverride";
 
 /// The service address that stands for one address of the node, preferably IPv4.
 const NODE_ADDRESS: &str = "::ffff:0.0.0.0";
@@ -44,15 +44,28 @@ const IGNORED_CHECK_FIELDS: [&str; 8] = [
 /// Consul's default check timeout.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Consul's default timeout for a script.
+const DEFAULT_SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
+
+const SCRIPT_HINT: &str = "put its file into the agent's --config directory, or use `chisme services register --check exec:COMMAND`";
+
 /// `MAX_ID_CHARS` is the maximum length of a check's ID or name. `MAX_TEXT_CHARS` is the maximum
 /// length of its notes or output.
 const MAX_ID_CHARS: usize = 256;
 const MAX_TEXT_CHARS: usize = 1_024;
 
+/// Where a definition comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// A request, which must not be able to run commands on this host.
+    Request,
+    File,
+}
+
 /// The body of `/v1/agent/service/register`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct ServiceDefinition {
+pub(crate) struct ServiceDefinition {
     name: String,
     id: String,
     address: String,
@@ -83,7 +96,7 @@ struct Weights {
 /// The body of `/v1/agent/check/register`, or a check in a service definition.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct CheckDefinition {
+pub(crate) struct CheckDefinition {
     #[serde(alias = "checkid")]
     id: String,
     name: String,
@@ -95,6 +108,9 @@ pub(super) struct CheckDefinition {
     http: String,
     tcp: String,
     grpc: String,
+    #[serde(alias = "scriptargs")]
+    args: Vec<String>,
+    script: String,
     interval: Option<Value>,
     timeout: Option<Value>,
     #[serde(rename = "tlsskipverify")]
@@ -116,15 +132,15 @@ pub(super) struct CheckDefinition {
 
 /// The body of `/v1/agent/check/update`.
 #[derive(Deserialize)]
-pub(super) struct CheckUpdate {
-    pub(super) status: CheckStatus,
+pub(crate) struct CheckUpdate {
+    pub(crate) status: CheckStatus,
     #[serde(default)]
-    pub(super) output: String,
+    pub(crate) output: String,
 }
 
-/// Parses a request body.
-pub(super) fn parse<T: DeserializeOwned>(body: Value) -> Result<T, String> {
-    serde_json::from_value(normalize(body)).map_err(|error| format!("invalid request: {error}"))
+/// Parses a request body, or a definition in a file.
+pub(crate) fn parse<T: DeserializeOwned>(body: Value) -> Result<T, String> {
+    serde_json::from_value(normalize(body)).map_err(|error| format!("invalid definition: {error}"))
 }
 
 /// Lowercases field names and removes their underscores. Also drops fields that are null, false or
@@ -162,13 +178,13 @@ fn refuse_unknown(
     }
 }
 
-pub(super) fn shorten(text: &str) -> String {
+pub(crate) fn shorten(text: &str) -> String {
     text.chars().take(MAX_TEXT_CHARS).collect()
 }
 
 impl ServiceDefinition {
     /// Converts the definition to a chisme service and its checks.
-    pub(super) fn translate(self) -> Result<(Service, Vec<NewCheck>), String> {
+    pub(crate) fn translate(self, origin: Origin) -> Result<(Service, Vec<NewCheck>), String> {
         refuse_unknown(
             &self.others,
             &IGNORED_SERVICE_FIELDS,
@@ -213,7 +229,7 @@ impl ServiceDefinition {
             if definition.name.is_empty() {
                 definition.name = format!("Service '{}' check", service.name());
             }
-            let (_, check) = definition.translate()?;
+            let (_, check) = definition.translate(origin)?;
             // Reject duplicate IDs because one check would replace the other.
             if checks.iter().any(|other| other.definition.id == check.definition.id) {
                 return Err(format!("two checks have the ID {:?}", check.definition.id));
@@ -236,23 +252,22 @@ fn tagged_addresses(addresses: BTreeMap<String, Value>) -> String {
 impl CheckDefinition {
     /// Fields that select an unsupported check type or option.
     const UNSUPPORTED: [&str; 10] = [
-        "dockercontainerid",
-        "aliasnode",
-        "aliasservice",
+        "docker_container_id",
+        "alias_node",
+        "alias_service",
         "h2ping",
         "udp",
-        "osservice",
-        "tlsservername",
-        "grpcusetls",
-        "tcpusetls",
+        "os_service",
+        "tls_server_name",
+        "grpc_use_tls",
+        "tcp_use_tls",
         "shell",
     ];
-    const SCRIPT: [&str; 3] = ["args", "scriptargs", "script"];
 
     /// Converts the definition to a chisme check. Also returns the check's scope, which is either
     /// the node or a service.
-    pub(super) fn translate(self) -> Result<(Scope, NewCheck), String> {
-        let kind = self.kind()?;
+    pub(crate) fn translate(self, origin: Origin) -> Result<(Scope, NewCheck), String> {
+        let kind = self.kind(origin)?;
         let id = if self.id.is_empty() { &self.name } else { &self.id };
         if !(1..=MAX_ID_CHARS).contains(&id.chars().count()) {
             return Err(format!(
@@ -288,20 +303,23 @@ impl CheckDefinition {
     }
 
     fn has_target(&self) -> bool {
-        [&self.http, &self.tcp, &self.grpc].iter().any(|target| !target.is_empty())
+        self.has_script() || [&self.http, &self.tcp, &self.grpc].iter().any(|one| !one.is_empty())
     }
 
-    fn kind(&self) -> Result<CheckKind, String> {
-        if Self::SCRIPT.iter().any(|field| self.others.contains_key(*field)) {
-            return Err(
-                "script checks are not supported here: use chisme's `--check exec:COMMAND`"
-                    .to_owned(),
-            );
+    const fn has_script(&self) -> bool {
+        !self.args.is_empty() || !self.script.is_empty()
+    }
+
+    fn kind(&self, origin: Origin) -> Result<CheckKind, String> {
+        if self.has_script() && origin == Origin::Request {
+            return Err(format!("script checks cannot be registered over HTTP: {SCRIPT_HINT}"));
         }
         if let Some(field) =
-            Self::UNSUPPORTED.iter().find(|field| self.others.contains_key(**field))
+            Self::UNSUPPORTED.iter().find(|field| self.others.contains_key(&field.replace('_', "")))
         {
-            return Err(format!("the field {field:?} of a check is not supported"));
+            return Err(format!(
+                "the field {field:?} of a check is not supported: remove it, or use a script or another kind of check"
+            ));
         }
         refuse_unknown(
             &self.others,
@@ -317,7 +335,8 @@ impl CheckDefinition {
         let mut plan = CheckPlan::from(self.target()?);
         let interval =
             time("Interval", self.interval.as_ref())?.ok_or("a check needs an Interval")?;
-        let timeout = time("Timeout", self.timeout.as_ref())?.unwrap_or(DEFAULT_TIMEOUT);
+        let default = if self.has_script() { DEFAULT_SCRIPT_TIMEOUT } else { DEFAULT_TIMEOUT };
+        let timeout = time("Timeout", self.timeout.as_ref())?.unwrap_or(default);
         // Add the timeout to the interval. Consul measures the interval from the start of one check
         // to the start of the next, whereas chisme measures it to the end of the next.
         plan.interval = (interval + timeout.min(interval)).min(duration::MAX);
@@ -337,6 +356,10 @@ impl CheckDefinition {
     }
 
     fn target(&self) -> Result<CheckTarget, String> {
+        if self.has_script() {
+            let text = format!("exec:{}", self.command()?);
+            return text.parse::<CheckTarget>().map_err(|error| error.to_string());
+        }
         let text = if !self.tcp.is_empty() {
             format!("tcp://{}", self.tcp)
         } else if !self.grpc.is_empty() {
@@ -344,14 +367,25 @@ impl CheckDefinition {
         } else if self.http.starts_with("http://") || self.http.starts_with("https://") {
             self.http.clone()
         } else {
-            return Err(
-                "a check needs TTL, TCP, GRPC, or HTTP with an http or https URL".to_owned()
-            );
+            // Consul's CLI sends a script check without its command.
+            return Err(format!(
+                "a check needs TTL, TCP, GRPC, or HTTP with an http or https URL; for a script check, {SCRIPT_HINT}"
+            ));
         };
         // Like Go, treat a missing host as localhost.
         text.replacen("://:", "://localhost:", 1)
             .parse::<CheckTarget>()
             .map_err(|error| error.to_string())
+    }
+
+    /// Returns the script as a shell command. Consul passes `args` on without a shell, so they are
+    /// quoted.
+    fn command(&self) -> Result<String, String> {
+        if self.args.is_empty() {
+            return Ok(self.script.clone());
+        }
+        let command = shlex::try_join(self.args.iter().map(String::as_str));
+        command.map_err(|error| format!("invalid args: {error}"))
     }
 }
 
@@ -372,7 +406,7 @@ mod tests {
     use super::*;
 
     fn translate(body: Value) -> Result<(Service, Vec<NewCheck>), String> {
-        parse::<ServiceDefinition>(body)?.translate()
+        parse::<ServiceDefinition>(body)?.translate(Origin::Request)
     }
 
     #[test]
@@ -413,7 +447,9 @@ mod tests {
     fn invalid_or_unsupported_definitions_are_rejected() {
         for (check, why) in [
             (json!({"Args": ["/bin/true"], "Interval": "1s"}), "script checks"),
-            (json!({"Interval": "1s"}), "a check needs TTL"),
+            (json!({"Script": "true", "Interval": "1s"}), "script checks"),
+            (json!({"ScriptArgs": ["true"], "TCP": "a:1", "Interval": "1s"}), "script checks"),
+            (json!({"Interval": "1s"}), "exec:COMMAND"),
             (json!({"Name": "disk"}), "a check needs TTL"),
             (json!({"HTTP": "exec:true", "Interval": "1s"}), "http or https URL"),
             (json!({"HTTP": "http://a/", "Interval": "1s", "Method": "P T"}), "check method"),

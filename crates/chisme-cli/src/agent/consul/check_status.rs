@@ -9,7 +9,7 @@ use crate::agent::desired::check::Health;
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(rename_all = "lowercase")]
-pub(super) enum CheckStatus {
+pub(crate) enum CheckStatus {
     Passing,
     /// The instance stays in DNS, but is excluded from `?passing` results.
     Warning,
@@ -19,7 +19,7 @@ pub(super) enum CheckStatus {
 }
 
 impl CheckStatus {
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         serde_json::from_value(text.into()).ok()
     }
 }

@@ -1,0 +1,82 @@
+//! Translates Consul's files in the configuration directory.
+
+use std::collections::BTreeMap;
+
+use chisme_proto::Record;
+use chisme_terminal::UsageError;
+
+use super::definition::{CheckDefinition, Origin, ServiceDefinition, parse};
+use crate::agent::desired::change::{NewCheck, Scope};
+use crate::api::services::ServiceSpec;
+use crate::config::consul_file::ConsulFile;
+
+/// The services of all configuration files, and the checks of Consul's files.
+pub(crate) struct Definitions {
+    pub(crate) services: BTreeMap<String, ServiceSpec>,
+    pub(crate) checks: Vec<(Scope, NewCheck)>,
+}
+
+impl Definitions {
+    /// Adds the definitions in `files` to the `services` of the TOML files.
+    ///
+    /// # Errors
+    /// Names the first file with an invalid definition.
+    pub(crate) fn new(
+        services: BTreeMap<String, ServiceSpec>,
+        files: &[ConsulFile],
+    ) -> Result<Self, UsageError> {
+        let mut all = Self { services, checks: Vec::new() };
+        // A check may come before its service, so read all services first.
+        for add in [Self::add_services, Self::add_checks] {
+            for file in files {
+                add(&mut all, file).map_err(|problem| {
+                    UsageError::new(format!("config file {}: {problem}", file.path.display()))
+                })?;
+            }
+        }
+        Ok(all)
+    }
+
+    fn add_services(&mut self, file: &ConsulFile) -> Result<(), String> {
+        for value in &file.services {
+            let definition: ServiceDefinition = parse(value.clone())?;
+            let (service, checks) = definition.translate(Origin::File)?;
+            let id = service.id().to_owned();
+            let alone = Record::default().with_service(service.clone());
+            alone.check().map_err(|problem| problem.to_string())?;
+            if self.services.insert(id.clone(), ServiceSpec::of(&service)).is_some() {
+                return Err(format!("the service ID `{id}` is defined twice: keep one"));
+            }
+            for check in checks {
+                self.add_check(Scope::Service(id.clone()), check)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_checks(&mut self, file: &ConsulFile) -> Result<(), String> {
+        for value in &file.checks {
+            let definition: CheckDefinition = parse(value.clone())?;
+            let (scope, check) = definition.translate(Origin::File)?;
+            if let Scope::Service(id) = &scope
+                && !self.services.contains_key(id)
+            {
+                return Err(format!(
+                    "the check `{}` is for the service ID `{id}`, which no file defines: correct its `service_id`",
+                    check.definition.id
+                ));
+            }
+            self.add_check(scope, check)?;
+        }
+        Ok(())
+    }
+
+    fn add_check(&mut self, scope: Scope, check: NewCheck) -> Result<(), String> {
+        let id = &check.definition.id;
+        if self.checks.iter().any(|(_, other)| other.definition.id == *id) {
+            return Err(format!("the check ID `{id}` is defined twice: give each check an `id`"));
+        }
+        self.checks.push((scope, check));
+        Ok(())
+    }
+}

@@ -1,0 +1,111 @@
+//! The `port` check detects a server that has stopped accepting connections.
+
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::fixtures::{AgentFixture, put};
+use crate::harness::candidate::Candidate;
+use crate::harness::{Agent, holds_for, secs, until};
+
+const SHORT_FREEZE: &[&str] = &["--down-after", "500ms", "--max-freeze", "500ms"];
+
+/// Registers `web` with a `port` check, and returns its socket.
+fn listen(fixture: &AgentFixture, agent: &Agent) -> TcpListener {
+    let listener = TcpListener::bind((fixture.loopback.ip(1), 0)).expect("a free port");
+    let port = listener.local_addr().expect("a local address").port();
+    let check = json!({ "target": "port", "interval": "400ms", "timeout": "20s" });
+    put(agent, "/v1/services/web", &json!({ "port": port, "check": check }));
+    listener
+}
+
+/// Starts a server that closes each connection, and hangs while the returned lock is held. Waits
+/// until the check has seen it react.
+fn serve(fixture: &AgentFixture, agent: &Agent) -> Arc<Mutex<()>> {
+    let listener = listen(fixture, agent);
+    let lock = Arc::new(Mutex::new(()));
+    let shared = Arc::clone(&lock);
+    std::thread::spawn(move || {
+        for _connection in listener.incoming() {
+            drop(shared.lock());
+        }
+    });
+    until("the server has reacted", || {
+        fixture.has(&["web running"]) && agent.status()["blind_checks"] == json!([])
+    });
+    lock
+}
+
+#[test]
+fn hung_server_fails_until_it_reacts_even_if_the_agent_restarts() {
+    let fixture = AgentFixture::new();
+    let mut agent = fixture.start(SHORT_FREEZE);
+    let server = serve(&fixture, &agent);
+    agent.leave();
+    let hang = server.lock();
+    let mut agent = fixture.start(SHORT_FREEZE);
+    until("the server counts as hung", || fixture.has(&["web failing"]));
+
+    agent.leave();
+    let _agent = fixture.start(SHORT_FREEZE);
+    holds_for("it stays out", secs(1), || fixture.has(&["web failing"]));
+    drop(hang);
+    until("it is back", || fixture.has(&["web running"]));
+}
+
+#[test]
+fn server_that_has_never_reacted_passes_and_the_status_says_so() {
+    let fixture = AgentFixture::new();
+    let agent = fixture.start(SHORT_FREEZE);
+    let _listener = listen(&fixture, &agent);
+    until("the check passes", || fixture.has(&["web running"]));
+    holds_for("it keeps passing", secs(1), || fixture.has(&["web running"]));
+    let status = agent.run(&["status"]).expect_success();
+    assert!(status.contains("the port check of web cannot detect a hang"), "{status}");
+}
+
+#[test]
+#[ignore = "slow: waits for real timeouts"]
+fn silence_does_not_end_a_leaders_term() {
+    let fixture = AgentFixture::new();
+    let agent = fixture.start(SHORT_FREEZE);
+    let server = serve(&fixture, &agent);
+    let request = json!({ "max_candidates": 1, "service": "web" });
+    let mut leader = Candidate::connect(&agent, &request).expect("the agent accepts the candidate");
+    let term = leader.elected()["term"].clone();
+    let _hang = server.lock();
+    until("the server counts as hung", || {
+        let is_hung = fixture.has(&["web failing"]);
+        // A slow machine may lose the term for another reason.
+        let role = leader.send(&json!({ "action": "renew", "term": term }));
+        assert!(!role.to_string().contains("health check"), "{role}");
+        is_hung
+    });
+}
+
+#[test]
+#[ignore = "slow: waits for real timeouts"]
+fn full_queue_does_not_end_a_leaders_term() {
+    let fixture = AgentFixture::new();
+    let agent = fixture.start(&[]);
+    let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
+    let socket = socket.expect("a socket");
+    socket.bind(&SocketAddr::from((fixture.loopback.ip(1), 0)).into()).expect("a free port");
+    socket.listen(5).expect("listen");
+    let listener = TcpListener::from(socket);
+    let addr = listener.local_addr().expect("a local address");
+    let check = json!({ "target": "port", "interval": "4s" });
+    put(&agent, "/v1/services/web", &json!({ "port": addr.port(), "check": check }));
+    let request = json!({ "max_candidates": 1, "service": "web" });
+    let mut leader = Candidate::connect(&agent, &request).expect("the agent accepts the candidate");
+    let term = leader.elected()["term"].clone();
+    until("the queue is full", || {
+        _ = TcpStream::connect_timeout(&addr, Duration::from_millis(100));
+        let is_full = fixture.has(&["web failing"]);
+        let role = leader.send(&json!({ "action": "renew", "term": term }));
+        assert!(!role.to_string().contains("health check"), "{role}");
+        is_full
+    });
+}
