@@ -90,6 +90,7 @@ image() {
     local image=${CHISME_IMAGE:-chisme} size
     install -D "$binary" "$work/chisme"
     install_licences "$work/doc"
+    gzip -9n "$work/doc/THIRD-PARTY-NOTICES"
     mkdir -m 700 "$work/empty"
     docker build --quiet --tag "$image" --build-arg "BASE=${BASE:-scratch}" --file "$here/Dockerfile" "$work"
     [ -z "${BASE:-}" ] || return 0
