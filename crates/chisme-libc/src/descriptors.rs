@@ -7,6 +7,7 @@ use chisme_test::internal::{Escape, Event, Polled, is_simulated, system_call};
 use libc::{c_int, c_void, epoll_event, iovec, msghdr, nfds_t, pollfd, socklen_t};
 
 use super::ffi::{bytes, copy, on_socket, refuse, to_c};
+use super::files::{note_close, note_write};
 
 replace! {
     fn read(descriptor: c_int, buffer: *mut c_void, len: usize) -> isize {
@@ -82,7 +83,10 @@ replace! {
     }
 
     fn close(descriptor: c_int) -> c_int {
-        is_simulated(descriptor).then_some(())?;
+        if !is_simulated(descriptor) {
+            note_close(descriptor);
+            return None;
+        }
         // Any thread may drop a socket, even after its run.
         system_call(|kernel| {
             kernel.close(descriptor);
@@ -95,7 +99,7 @@ replace! {
         if !is_simulated(target) {
             if operation == libc::EPOLL_CTL_ADD {
                 system_call(|kernel| {
-                    kernel.note_registration(epoll);
+                    kernel.note_registration(epoll, target);
                     Ok(())
                 });
             }
@@ -154,6 +158,14 @@ unsafe fn receive(socket: c_int, parts: *const iovec, count: usize, flags: c_int
 /// # Safety
 /// `parts` must have `count` readable buffers.
 unsafe fn send_parts(socket: c_int, parts: *const iovec, count: usize) -> Option<isize> {
+    if !is_simulated(socket) {
+        note_write(socket);
+        return None;
+    }
+    system_call(|kernel| {
+        kernel.note_send();
+        Ok(())
+    });
     on_socket(socket, |sockets| {
         let mut sent = 0;
         // SAFETY: See above.

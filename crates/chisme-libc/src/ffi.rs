@@ -23,12 +23,27 @@ impl Symbol {
     /// Returns the address. The constructor of another library may ask for it before ours has run.
     pub(super) fn address(&self) -> *mut c_void {
         if self.address.load(Relaxed).is_null() {
-            // SAFETY: The name ends with a NUL.
-            let address = unsafe { libc::dlsym(libc::RTLD_NEXT, self.name.as_ptr().cast()) };
-            assert!(!address.is_null(), "libc has no {}: glibc 2.28 or later is needed", self.name);
-            self.address.store(address, Relaxed);
+            self.look_up();
         }
-        self.address.load(Relaxed)
+        let address = self.address.load(Relaxed);
+        assert!(!address.is_null(), "libc has no {}: a later glibc is needed", self.name);
+        address
+    }
+
+    /// Finds the function, if this version of glibc has it.
+    pub(super) fn look_up(&self) {
+        let name = self.name.as_ptr().cast();
+        let mut address = std::ptr::null_mut();
+        // On x86-64, `dlsym` may return an older version of these, which has another data layout.
+        if self.name.starts_with("pthread_cond_") {
+            // SAFETY: Both names end with a NUL.
+            address = unsafe { libc::dlvsym(libc::RTLD_NEXT, name, c"GLIBC_2.3.2".as_ptr()) };
+        }
+        if address.is_null() {
+            // SAFETY: The name ends with a NUL.
+            address = unsafe { libc::dlsym(libc::RTLD_NEXT, name) };
+        }
+        self.address.store(address, Relaxed);
     }
 }
 

@@ -15,12 +15,13 @@
 //!   no more than the original would, and assumes no alignment of buffers.
 //! - **Panics.** `system_call` turns a panic into an error. Any other panic would abort the program
 //!   at the `extern "C"` boundary, so none unwinds into C.
-//! - **Signal handlers.** Clocks, random numbers and I/O on real descriptors take no lock and do
-//!   not allocate. The originals are looked up before `main`. A handler that interrupts a simulated
-//!   call gets the real functions.
+//! - **Signal handlers.** Clocks and random numbers take no lock and do not allocate. I/O on real
+//!   descriptors allocates only for files, in a simulated process. The originals are looked up
+//!   before `main`. A handler that interrupts a simulated call gets the real functions, so it does
+//!   not wait for that call's locks.
 //! - **Destructors of threads.** The state for clocks and random numbers has no destructor. Once
 //!   the rest is gone, closing a simulated socket succeeds, and other socket calls fail.
-//! - **Variadic functions.** `syscall`, `fcntl` and `ioctl` are defined with fixed integer
+//! - **Variadic functions.** `syscall`, `open`, `fcntl` and `ioctl` are defined with fixed integer
 //!   arguments. Linux passes these in the same registers on both architectures, and a missing one
 //!   is only passed on.
 
@@ -78,7 +79,7 @@ macro_rules! replace {
             #[unsafe(link_section = ".init_array")]
             static BEFORE_MAIN: extern "C" fn() = {
                 extern "C" fn look_up() {
-                    $(symbol::$name.address();)*
+                    $(symbol::$name.look_up();)*
                 }
                 look_up
             };
@@ -92,9 +93,13 @@ mod ffi; // conversions between C and Rust
 // Layer 2: the replacements that report what escapes the simulation.
 mod process; // threads, signals, children and the exit
 
-// Layer 3: the other replacements.
+// Layer 3: the replacements that others build on.
+mod files; // the locks and times of real files
+mod time; // clocks, waits and random numbers
+
+// Layer 4: the other replacements.
+mod conditions; // the condition variables of C
 mod descriptors; // reading, writing, closing and polling
 mod names; // DNS and the host's name
 mod options; // socket options
 mod sockets; // listening and connecting
-mod time; // clocks, waits and random numbers

@@ -4,7 +4,7 @@ use std::ffi::{CStr, CString};
 use std::ptr::null_mut;
 
 use chisme_test::internal::{Notice, system_call};
-use libc::{addrinfo, c_char, c_int, ifaddrs};
+use libc::{addrinfo, c_char, c_int, ifaddrs, utsname};
 
 use super::ffi::{copy, fail};
 use super::process::note;
@@ -52,6 +52,20 @@ replace! {
         // SAFETY: `buffer` has room for `capacity` bytes.
         let len = unsafe { copy(name.as_bytes(), buffer.cast(), capacity) };
         Some(if len < name.len() { fail(libc::ENAMETOOLONG) } else { 0 })
+    }
+
+    fn uname(system: *mut utsname) -> c_int {
+        let name = system_call(|kernel| Ok(kernel.host_name().to_owned()))?.ok()?;
+        // SAFETY: The argument is that of the caller.
+        if unsafe { original::uname(system) } != 0 {
+            return Some(-1);
+        }
+        // SAFETY: The original has filled `system` in.
+        let field = unsafe { &mut (*system).nodename };
+        field.fill(0);
+        // SAFETY: The field has room for that many bytes, and keeps its last NUL.
+        unsafe { copy(name.as_bytes(), field.as_mut_ptr().cast(), field.len() - 1) };
+        Some(0)
     }
 
     fn getifaddrs(list: *mut *mut ifaddrs) -> c_int {

@@ -4,10 +4,12 @@
 use std::io;
 use std::time::Duration;
 
-use chisme_test::internal::{Escape, Settings, Sockets, is_simulated, system_call};
+use chisme_test::internal::{Escape, Notice, Settings, Sockets, is_simulated, system_call};
 use libc::{c_int, c_ulong, c_void, socklen_t};
 
 use super::ffi::{bytes, copy, errno_of, on_socket, refuse};
+use super::files::note_copy;
+use super::process::note;
 
 replace! {
     fn setsockopt(
@@ -49,12 +51,16 @@ replace! {
         if is_simulated(descriptor) {
             return control(descriptor, command, argument as c_int);
         }
+        if [libc::F_SETLK, libc::F_SETLKW].contains(&command) {
+            note(Notice::RecordLock);
+        }
         (command == libc::F_DUPFD_CLOEXEC).then_some(())?;
         // SAFETY: The arguments are those of the caller.
         let duplicate = unsafe { original::fcntl(descriptor, command, argument) };
         if duplicate >= 0 {
             system_call(|kernel| {
                 kernel.note_duplicate(descriptor, duplicate);
+                note_copy(kernel, duplicate);
                 Ok(())
             });
         }

@@ -104,7 +104,7 @@ unsafe fn fill(buffer: *mut c_void, len: usize) -> Option<isize> {
 ///
 /// # Safety
 /// As for futex(2).
-unsafe fn futex(
+pub(super) unsafe fn futex(
     word: *mut u32,
     operation: c_int,
     expected: u32,
@@ -158,7 +158,7 @@ unsafe fn futex(
 }
 
 /// Returns `None` for the clocks of CPU time.
-const fn to_clock(clock: clockid_t) -> Option<Clock> {
+pub(super) const fn to_clock(clock: clockid_t) -> Option<Clock> {
     match clock {
         libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_TAI => {
             Some(Clock::Realtime)
@@ -172,12 +172,12 @@ const fn to_clock(clock: clockid_t) -> Option<Clock> {
 }
 
 /// Returns `None` for an invalid time, which the original then rejects.
-fn to_duration(time: &timespec) -> Option<Duration> {
+pub(super) fn to_duration(time: &timespec) -> Option<Duration> {
     let nanos = u32::try_from(time.tv_nsec).ok().filter(|nanos| *nanos < 1_000_000_000)?;
     Some(Duration::new(u64::try_from(time.tv_sec).ok()?, nanos))
 }
 
-fn to_timespec(time: Duration) -> timespec {
+pub(super) fn to_timespec(time: Duration) -> timespec {
     let tv_sec = time_t::try_from(time.as_secs()).unwrap_or(time_t::MAX);
     timespec { tv_sec, tv_nsec: time.subsec_nanos().into() }
 }

@@ -19,12 +19,15 @@ pub enum Escape {
     SocketCall(&'static str),
     /// An event loop other than the process's runtime.
     EventLoop,
+    /// A wait for a file lock that blocks the runtime's thread.
+    FileLock,
     /// The end of the whole program.
     Exit,
 }
 
-/// Something that a process does outside of the simulation. The run goes on, and says so.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// Something that weakens the verdict of a run, mostly because it happens outside of the
+/// simulation. The run goes on, and says so.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Notice {
     /// A thread other than those of `spawn_blocking`.
     Thread,
@@ -38,8 +41,23 @@ pub enum Notice {
     Interfaces,
     /// A task of `spawn_blocking` that does not return after its run.
     EndlessTask,
+    /// A lock of `fcntl` that belongs to the whole test program.
+    RecordLock,
+    /// A write to a connection by a task that another process has woken.
+    SharedClient,
+    /// A check that recovers only after TCP has given up on a dead connection.
+    SlowRecovery,
+    /// A panic of a main function, after which the instance was restarted.
+    ToleratedPanic {
+        /// The file, line and column of the panic.
+        location: String,
+    },
     /// A statement that reads the real clock of Postgres.
     DatabaseClock,
+    /// A use of a Postgres timeout that the kit cannot follow.
+    DatabaseTimeout,
+    /// A statement whose commit cannot be held back.
+    NoOverlap,
     /// Several sessions of Postgres that wait for locks. This matters only if the run fails.
     LockRace,
 }
@@ -65,10 +83,19 @@ impl Escape {
             Self::SocketCall(_) => {
                 "Only the calls of `tokio::net` are simulated. Use `into_split` or an `Arc` instead of `try_clone`."
             }
+            Self::FileLock => {
+                "All processes share one thread, so the holder could not release the lock. Wait for it in `spawn_blocking`, or use `try_lock`."
+            }
             Self::Exit => {
                 "All processes share one program. Return an error from the main function instead."
             }
         }
+    }
+}
+
+impl Notice {
+    pub(crate) fn to_note(&self, host: &str) -> String {
+        format!("Note: the simulated process {host} {self}")
     }
 }
 
@@ -83,6 +110,7 @@ impl fmt::Display for Escape {
             Self::ForeignSocket => "uses a socket of another process or run",
             Self::SocketCall(name) => return write!(f, "calls `{name}` on a socket"),
             Self::EventLoop => "runs a second runtime or event loop",
+            Self::FileLock => "waits for a file lock in an async task",
             Self::Exit => "calls `std::process::exit`",
         })
     }
@@ -110,8 +138,29 @@ impl fmt::Display for Notice {
             Self::EndlessTask => {
                 "has a `spawn_blocking` task that never returns. Each start of the process leaks a thread and two file descriptors. End the task when a channel closes."
             }
+            Self::RecordLock => {
+                "locks a file with `F_SETLK`. Such a lock belongs to the whole test program, so it does not keep other simulated processes out."
+            }
+            Self::SharedClient => {
+                "writes to one of its connections on behalf of another process. If they share a client, for example in a `static`, requests feel the faults of the wrong host, and the verdict can be wrong. Create each client inside the process that uses it."
+            }
+            Self::SlowRecovery => {
+                "has passed its check again only after TCP gave up on a dead connection, which can take 15 minutes. To recover sooner, close a connection after a timeout, or set TCP_USER_TIMEOUT or HTTP/2 keepalive. To make this a failure, set `Simulation::recover_within`."
+            }
+            Self::ToleratedPanic { location } => {
+                return write!(
+                    f,
+                    "has panicked at {location}, and was restarted because of `restart_after_panic`. If that line is an assertion, move it into a spawned task or a client."
+                );
+            }
+            Self::DatabaseTimeout => {
+                "runs SQL whose timeouts the kit cannot follow. A timeout that is read back shows its text as it was set. One that is set through a parameter, a function's SET clause or a batch with COPY may be unchecked, late or without effect."
+            }
+            Self::NoOverlap => {
+                "runs CALL, DO or COPY in a simple query. That commits before the next statement begins, so races with other sessions do not show. Run it in a transaction."
+            }
             Self::DatabaseClock => {
-                "runs SQL with a literal like 'now' or 'today', CURRENT_TIME, LOCALTIME, timeofday(), age(x), moddatetime, pg_stat_activity, or CURRENT_TIMESTAMP within a string. These read the real clock. Use now()."
+                "runs SQL with a literal like 'now' or 'today', CURRENT_TIME, LOCALTIME, timeofday(), age(x), pg_sleep, moddatetime or pg_stat_activity. These read the real clock. Use now()."
             }
             Self::LockRace => {
                 "has had several sessions that wait for locks. Postgres decides in real time which goes on first, so this failure may replay only sometimes."

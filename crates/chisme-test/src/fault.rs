@@ -39,6 +39,8 @@ pub enum FaultKind {
     Loss,
     /// See [`Fault::reset`].
     Reset,
+    /// See [`Fault::blackhole`].
+    Blackhole,
     /// See [`Fault::freeze`].
     Freeze,
     /// See [`Fault::terminate`]. This includes rolling restarts.
@@ -68,6 +70,7 @@ pub(crate) enum Effect {
     Delay(Duration),
     Loss(f64),
     Reset,
+    Blackhole,
     Freeze,
     Terminate,
     Kill,
@@ -107,6 +110,16 @@ impl Fault {
         Self::new(Effect::Reset, one, other)
     }
 
+    /// Makes the open TCP connections between two groups of hosts vanish without a reset, as when a
+    /// NAT gateway forgets them, or a database fails over to another machine. New connections work.
+    ///
+    /// Neither end is told, so a task that waits for an answer needs a timeout or TCP keepalive. A
+    /// request that is arriving at that moment is still delivered. The connections do not come
+    /// back, so this fault needs no [length](Self::lasting). chisme's own traffic is not affected.
+    pub fn blackhole(one: &[&str], other: &[&str]) -> Self {
+        Self::new(Effect::Blackhole, one, other)
+    }
+
     /// Pauses all tasks of a process, like SIGSTOP. Its clock keeps running, and its host still
     /// accepts connections and data.
     ///
@@ -123,7 +136,8 @@ impl Fault {
     }
 
     /// Kills a process, like SIGKILL. It runs no more code, and its destructors wait until
-    /// the run is over. Its host closes its connections, and refuses new ones.
+    /// the run is over. Its host releases its file locks, closes its connections, and refuses new
+    /// ones.
     pub fn kill(host: &str) -> Self {
         Self::new(Effect::Kill, &[host], &[])
     }
@@ -228,6 +242,9 @@ impl fmt::Display for Fault {
                 write!(f, "drop {:.0}% of packets between {hosts} and {peers}", share * 100.0)
             }
             Effect::Reset => write!(f, "reset the connections between {hosts} and {peers}"),
+            Effect::Blackhole => {
+                write!(f, "silently drop the open connections between {hosts} and {peers}")
+            }
             Effect::Freeze => write!(f, "freeze {hosts}"),
             Effect::Terminate => write!(f, "terminate {hosts}"),
             Effect::Kill => write!(f, "kill {hosts}"),
@@ -253,6 +270,7 @@ impl fmt::Debug for Fault {
             Effect::Delay(latency) => write!(f, "Fault::delay({sides}, {})", code(latency)),
             Effect::Loss(share) => write!(f, "Fault::loss({sides}, {share:?})"),
             Effect::Reset => write!(f, "Fault::reset({sides})"),
+            Effect::Blackhole => write!(f, "Fault::blackhole({sides})"),
             Effect::Freeze => write!(f, "Fault::freeze({host:?})"),
             Effect::Terminate => write!(f, "Fault::terminate({host:?})"),
             Effect::Kill => write!(f, "Fault::kill({host:?})"),

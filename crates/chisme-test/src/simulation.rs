@@ -27,9 +27,9 @@ pub(crate) type Describe<'a> = &'a (dyn Fn(&mut Simulation) + Sync);
 /// that function survives restarts like a disk, and does not leak into the next run. Each
 /// run has a new thread, so the function must be `Sync`. The state that it creates need not be.
 ///
-/// A run fails if any task panics, or if a process's main function returns an error. The exception
-/// is an instance of a [`service`](Self::service) under faults. As with `#[tokio::main]`, all tasks
-/// of a process end when its main function returns.
+/// A run fails if any task panics. It also fails if a process's main function returns an error,
+/// unless that process is an instance of a [`service`](Self::service) under faults. As with
+/// `#[tokio::main]`, all tasks of a process end when its main function returns.
 pub struct Simulation {
     pub(crate) network: SharedState,
     pub(crate) processes: Vec<(HostSpec, Main)>,
@@ -135,8 +135,23 @@ impl Simulation {
     /// The default is 30 s, plus twice the [time scale](Self::time_scale), plus the time until the
     /// end of the last fault, because TCP's backoff can double an outage. A client must return
     /// within ten times the limit or that default, whichever is longer.
+    ///
+    /// After a [blackhole](crate::Fault::blackhole), the default also allows up to 30 minutes for
+    /// TCP to give up on the dead connections, and the run prints a note if the service needs them.
+    /// A limit that you set here allows no such time.
     pub fn recover_within(&mut self, limit: Duration) {
         self.recovery.chosen_limit = Some(limit);
+    }
+
+    /// Treats a panic in the main function of a [service](Self::service) like an error that the
+    /// function returns: under faults, the instance is restarted.
+    ///
+    /// Use this for start-up code like `connect().await.expect("no database")`, which in production
+    /// ends the process until its supervisor starts it again. A panic in any other task still fails
+    /// the run, so keep assertions there. The run prints a note for each place whose panic it has
+    /// tolerated.
+    pub const fn restart_after_panic(&mut self) {
+        self.recovery.restarts_after_panic = true;
     }
 
     /// Makes each run and its checks last at least this long, for failures that show only late. By

@@ -155,8 +155,8 @@ fn same_seed_repeats_every_step_of_the_processes() {
 #[test]
 #[ignore = "slow: a long simulation"]
 fn omitted_kind_of_fault_is_not_drawn() {
-    Search::new(impatient).without(FaultKind::Freeze).rng_seeds(0..=9).run();
-    expect_panic("pause", || Search::new(impatient).rng_seeds(0..=9).run());
+    Search::new(impatient).without(FaultKind::Freeze).rng_seeds(0..=29).run();
+    expect_panic("pause", || Search::new(impatient).rng_seeds(0..=29).run());
 }
 
 #[test]
@@ -174,6 +174,7 @@ fn faults_print_the_code_that_creates_them() {
         Fault::loss(&["a"], &["b"], 1.0).at(Duration::from_secs(1)),
         Fault::freeze("a").at(Duration::from_secs(1)).lasting(Duration::from_secs(3)),
         Fault::reset(&["a"], &["b"]).at(Duration::from_secs(1)),
+        Fault::blackhole(&["a"], &["b"]).at(Duration::from_secs(1)),
         Fault::kill("a").with_new_address().at(Duration::from_secs(1)),
         Fault::terminate("a").at(Duration::from_secs(1)),
         Fault::kill("a").at(Duration::from_secs(1)),

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_blocking, yield_now};
 use tokio::time::sleep;
 
-use crate::{expect_repeats, report_of, simulate};
+use crate::{expect_about, expect_repeats, report_of, simulate};
 
 #[test]
 fn order_of_blocking_and_async_tasks_repeats() {
@@ -36,12 +36,12 @@ fn blocking_tasks_sleep_side_by_side_in_simulated_time() {
         let start = Instant::now();
         let long = spawn_blocking(|| std::thread::sleep(secs(60)));
         spawn_blocking(|| std::thread::sleep(millis(7))).await?;
-        assert_eq!(start.elapsed(), millis(7));
+        expect_about(start.elapsed(), millis(7));
         long.await?;
-        assert_eq!(start.elapsed(), secs(60));
+        expect_about(start.elapsed(), secs(60));
         // By now, the idle threads have ended.
         sleep(secs(20)).await;
-        assert_eq!(spawn_blocking(move || start.elapsed()).await?, secs(80));
+        expect_about(spawn_blocking(move || start.elapsed()).await?, secs(80));
         Ok(())
     });
 }
@@ -64,7 +64,7 @@ fn blocking_task_can_wait_for_an_async_one() {
         }
         drop(sender);
         assert!(consumer.await?.is_err());
-        assert_eq!(start.elapsed(), secs(14));
+        expect_about(start.elapsed(), secs(14));
         Ok(())
     });
 }
@@ -81,7 +81,8 @@ fn runtime_can_wait_for_a_lock_of_a_blocking_task() {
             *value = 7;
         });
         sleep(secs(1)).await;
-        assert_eq!((*value.lock()?, start.elapsed()), (7, secs(3)));
+        assert_eq!(*value.lock()?, 7);
+        expect_about(start.elapsed(), secs(3));
         Ok(())
     });
 }
@@ -121,6 +122,7 @@ fn logs_and_panics_of_a_blocking_task_are_reported() {
         simulate(1, async |_| {
             let task = spawn_blocking(|| {
                 tracing::info!("hashing");
+                log::warn!("salt is low");
                 panic!("out of salt")
             });
             _ = task.await;
@@ -128,4 +130,5 @@ fn logs_and_panics_of_a_blocking_task_are_reported() {
         });
     });
     assert!(report.contains("a  hashing") && report.contains("a panics: out of salt"), "{report}");
+    assert!(report.contains("a  salt is low\n"), "{report}");
 }

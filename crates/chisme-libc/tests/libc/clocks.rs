@@ -1,6 +1,8 @@
 //! Tests clocks and random numbers, and that a skipped process misses nothing.
 
+use std::cell::UnsafeCell;
 use std::collections::HashSet;
+use std::ffi::CStr;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
@@ -10,9 +12,10 @@ use chisme_test::{Fault, Result, cookie, replay};
 use rand::TryRng;
 use rand::rngs::SysRng;
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, sleep_until};
 
-use crate::{expect_repeats, simulate};
+use crate::{expect_about, expect_repeats, simulate};
 
 #[test]
 fn clocks_follow_the_simulation() {
@@ -22,9 +25,81 @@ fn clocks_follow_the_simulation() {
         assert!(start.checked_sub(secs(86_400)).is_some());
         sleep(secs(60)).await;
         sleep(millis(2)).await;
-        assert_eq!([start.elapsed(), date.elapsed()?], [millis(60_002); 2]);
+        expect_about(start.elapsed(), millis(60_002));
+        assert_eq!(date.elapsed()?, start.elapsed());
         // SAFETY: The function accepts a null pointer.
         assert_eq!(unsafe { libc::time(std::ptr::null_mut()) }, 1_800_000_060);
+        Ok(())
+    });
+}
+
+#[test]
+fn deadline_has_passed_when_its_timer_fires() {
+    simulate(1, async |_| {
+        for length in [0, 1, 5, 50] {
+            let deadline = Instant::now() + millis(length);
+            sleep_until(deadline.into()).await;
+            assert!(Instant::now() > deadline || length == 0);
+        }
+        let (start, limit) = (Instant::now(), millis(50));
+        for _ in 0..10 {
+            sleep(limit.saturating_sub(start.elapsed())).await;
+        }
+        assert!(start.elapsed() > limit);
+        Ok(())
+    });
+}
+
+#[test]
+fn uname_has_the_name_of_the_simulated_host() {
+    simulate(1, async |_| {
+        // SAFETY: The struct consists of arrays, which `uname` fills with C strings.
+        unsafe {
+            let mut system: libc::utsname = std::mem::zeroed();
+            assert_eq!(libc::uname(&raw mut system), 0);
+            assert_eq!(CStr::from_ptr(system.nodename.as_ptr()), c"a");
+            assert_eq!(CStr::from_ptr(system.sysname.as_ptr()), c"Linux");
+        }
+        Ok(())
+    });
+}
+
+/// A condition variable of C, with its mutex.
+struct Condition(UnsafeCell<libc::pthread_cond_t>, UnsafeCell<libc::pthread_mutex_t>);
+
+// SAFETY: Both are made to be shared between threads.
+unsafe impl Sync for Condition {}
+
+impl Condition {
+    fn wait(&self, seconds: i64) -> i32 {
+        // SAFETY: All pointers are valid, and the mutex is held during the wait.
+        unsafe {
+            let mut deadline: libc::timespec = std::mem::zeroed();
+            libc::clock_gettime(libc::CLOCK_REALTIME, &raw mut deadline);
+            deadline.tv_sec += seconds;
+            libc::pthread_mutex_lock(self.1.get());
+            let result = libc::pthread_cond_timedwait(self.0.get(), self.1.get(), &deadline);
+            libc::pthread_mutex_unlock(self.1.get());
+            result
+        }
+    }
+}
+
+#[test]
+fn condition_variable_of_c_waits_in_simulated_time() {
+    static CONDITION: Condition = Condition(
+        UnsafeCell::new(libc::PTHREAD_COND_INITIALIZER),
+        UnsafeCell::new(libc::PTHREAD_MUTEX_INITIALIZER),
+    );
+    simulate(1, async |_| {
+        let start = Instant::now();
+        assert_eq!(CONDITION.wait(60), libc::ETIMEDOUT);
+        assert_eq!(spawn_blocking(|| CONDITION.wait(30)).await?, libc::ETIMEDOUT);
+        let waiter = spawn_blocking(|| CONDITION.wait(30));
+        sleep(secs(1)).await;
+        // SAFETY: The condition variable is initialised.
+        unsafe { libc::pthread_cond_signal(CONDITION.0.get()) };
+        assert_eq!((waiter.await?, start.elapsed().as_secs()), (0, 91));
         Ok(())
     });
 }

@@ -4,12 +4,14 @@ use std::cell::Cell;
 use std::io::Read;
 use std::os::unix::process::ExitStatusExt;
 use std::rc::Rc;
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Mutex, Once, OnceLock};
 
 use chisme_sim::secs;
-use chisme_test::{Fault, Result, replay};
+use chisme_test::{Fault, Result, Search, Simulation, replay};
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream, UdpSocket, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -144,6 +146,74 @@ fn report_has_the_notes_of_its_run() {
 }
 
 #[test]
+fn task_that_waits_for_a_thread_fails_the_run_with_its_name() {
+    expect_report("a waits for its own thread `driver`", async || {
+        let (sender, mut answers) = mpsc::channel(1);
+        // The thread stays busy until it is no longer needed, so the task is sure to wait for it.
+        let driver = move || {
+            while !sender.is_closed() {
+                _ = sender.try_send(());
+                std::thread::yield_now();
+            }
+        };
+        std::thread::Builder::new().name("driver".to_owned()).spawn(driver)?;
+        for _ in 0..100 {
+            answers.recv().await;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn report_has_the_notes_of_earlier_runs() {
+    static TIMER: Once = Once::new();
+    let search = Search::new(|sim| {
+        sim.service("web", 1, async |_| {
+            TIMER.call_once(|| drop(std::thread::spawn(|| {})));
+            std::future::pending().await
+        });
+        sim.client("a", async |_| Err("no tick".into()));
+    });
+    let report = search.try_run().expect_err("the client fails").to_string();
+    assert!(report.contains("web-0 starts a thread"), "{report}");
+}
+
+/// Runs a pooled client: a task in the process `owner`, which sends what `user` hands to it.
+fn report_of_pool(user: &'static str) -> String {
+    let system = |sim: &mut Simulation| {
+        let (sender, requests) = mpsc::channel(1);
+        let requests = Cell::new(Some(requests));
+        let use_pool = async move |process: &chisme_test::Process| {
+            sleep(secs(1)).await;
+            if process.name() == user {
+                _ = sender.send(7).await;
+            }
+            sleep(secs(1)).await;
+            Err("the end".into())
+        };
+        sim.client("other", {
+            let use_pool = use_pool.clone();
+            async move |process| use_pool(&process).await
+        });
+        sim.client("owner", async move |process| {
+            let listener = TcpListener::bind("0.0.0.0:80").await?;
+            let mut stream = TcpStream::connect(listener.local_addr()?).await?;
+            let mut requests = requests.take().ok_or("restarted")?;
+            tokio::spawn(async move { stream.write_u8(requests.recv().await?).await.ok() });
+            use_pool(&process).await
+        });
+    };
+    report_of(|| replay(system, 1, &[]))
+}
+
+#[test]
+fn client_that_two_processes_share_is_noted() {
+    let note = "owner writes to one of its connections on behalf of another process";
+    assert!(report_of_pool("other").contains(note));
+    assert!(!report_of_pool("owner").contains(note));
+}
+
+#[test]
 fn service_may_wait_for_a_signal_and_ctrl_c_still_ends_the_test() {
     let Some(mut program) = in_own_program() else {
         let service = async |_| {
@@ -205,7 +275,7 @@ fn blocking_task_that_keeps_its_turn_fails_the_run() {
 }
 
 #[test]
-#[ignore = "slow: waits 30 s for the watchdog"]
+#[ignore = "slow: polls five million times"]
 fn loop_that_only_yields_fails_the_run() {
     expect_report("a stays busy", async || {
         loop {

@@ -5,7 +5,9 @@
 
 mod blocking;
 mod clocks;
+mod dead_connections;
 mod escapes;
+mod files;
 mod neighbours;
 mod real_tcp;
 mod sockets;
@@ -16,6 +18,7 @@ use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use chisme_libc as _;
 use chisme_test::{Process, Result, Simulation, replay};
@@ -51,6 +54,14 @@ fn expect_repeats<T: Debug + PartialEq + Send + 'static>(
         assert_eq!(simulate(1, main), first);
     }
     first
+}
+
+/// Checks a time that is exact apart from the microsecond of each poll, and from tokio rounding each
+/// timer up to a millisecond.
+#[track_caller]
+fn expect_about(actual: Duration, expected: Duration) {
+    let range = expected..expected + Duration::from_millis(5);
+    assert!(range.contains(&actual), "{actual:?} is not about {expected:?}");
 }
 
 /// Returns the report of a test that fails.

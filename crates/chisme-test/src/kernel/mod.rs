@@ -9,6 +9,7 @@
 //! run's only if the process blocks its thread.
 
 mod blocking; // the threads of `spawn_blocking`, which take turns with the runtime
+mod own_threads; // notices a process that depends on a thread of its own
 pub(crate) mod sockets; // descriptors for the simulated TCP
 pub(crate) mod thread; // the clock and the random numbers of the calling thread
 
@@ -17,23 +18,33 @@ use std::io;
 use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
 use self::blocking::BlockingThreads;
 pub use self::blocking::{HasChanged, Waited};
+use self::own_threads::NewThreads;
 use self::sockets::{Event, Sockets};
 use self::thread::{Cpu, ThreadKind};
 use crate::error::Cause;
 use crate::escape::{Escape, Notice};
 use crate::net::resolve;
 use crate::process::Process;
-use crate::world::{TICK, lock};
+use crate::world::files::{FileId, Files, Unlock};
+use crate::world::{EPOCH, TICK, lock};
 
 /// How long the runtime's thread waits for a lock in real time before it lets the blocking threads
 /// run. Another test may hold a global lock for a moment, which must not change the run.
 const LOCK_PATIENCE: Duration = Duration::from_millis(100);
+
+/// How long each poll for I/O takes. So, as on a real machine, the clock has passed a timer's
+/// deadline when the timer fires, and a loop that yields sees the clock move.
+const POLL_TIME: Duration = Duration::from_micros(1);
+
+/// After this many polls without a wait, a process counts as stuck. Its clock does move, but the
+/// run would take hours.
+const MAX_BUSY_POLLS: u32 = 5_000_000;
 
 /// Whether a simulated process has tried to handle a signal. tokio tries only once in a program.
 static HAS_SIGNAL_HANDLER: AtomicBool = AtomicBool::new(false);
@@ -49,6 +60,7 @@ pub struct Kernel {
     main: Arc<MainWaker>,
     sockets: Sockets,
     blocking: BlockingThreads,
+    new_threads: NewThreads,
 }
 
 struct RuntimeState {
@@ -59,7 +71,11 @@ struct RuntimeState {
     next_due: Duration,
     /// The descriptors of the runtime's epoll instance.
     epoll: Vec<i32>,
+    /// The descriptors to which another thread writes when it wakes a task of the runtime.
+    wakers: Vec<i32>,
     has_real_descriptors: bool,
+    /// The polls since the process last had nothing to do.
+    busy_polls: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,6 +84,8 @@ enum Phase {
     Building,
     /// The turn has begun, and the real descriptors have not been polled yet.
     Begun,
+    /// Like `Begun`, if another process has woken a spawned task since the last turn.
+    BegunForOther,
     Running,
     Over,
 }
@@ -171,13 +189,16 @@ impl Kernel {
             cpu: Cpu::new(process.elapsed(), rng_seed),
             next_due: Duration::ZERO,
             epoll: Vec::new(),
+            wakers: Vec::new(),
             has_real_descriptors: false,
+            busy_polls: 0,
         };
         Arc::new(Self {
             runtime: Mutex::new(runtime),
             main: Arc::default(),
             sockets: Sockets::new(process.clone()),
             blocking: BlockingThreads::new(Arc::clone(&process.world)),
+            new_threads: NewThreads::default(),
             process,
         })
     }
@@ -213,8 +234,14 @@ impl Kernel {
         runtime.next_due < now + TICK || self.blocking.is_runnable(now)
     }
 
-    pub(crate) fn begin_turn(&self) {
-        lock(&self.runtime).phase = Phase::Begun;
+    /// `woken_tasks` is how many spawned tasks have been woken from outside of the process.
+    pub(crate) fn begin_turn(&self, woken_tasks: usize) {
+        let mut runtime = lock(&self.runtime);
+        // Tasks are also left over from a turn that has ended while the process was busy, and
+        // SIGTERM wakes tasks too.
+        let is_for_other =
+            woken_tasks > 0 && runtime.busy_polls == 0 && !self.process.is_terminating();
+        runtime.phase = if is_for_other { Phase::BegunForOther } else { Phase::Begun };
     }
 
     /// Returns the waker with which to poll the main function, or `None` if the turn is over.
@@ -273,6 +300,56 @@ impl Kernel {
         }
     }
 
+    /// Notes that the process writes to a socket. A pooled client has a task for each connection,
+    /// in the process that has opened it. Another process that uses the client wakes that task.
+    pub fn note_send(&self) {
+        if lock(&self.runtime).phase == Phase::BegunForOther {
+            self.note(Notice::SharedClient);
+        }
+    }
+
+    /// Notes a write to a real descriptor, which changes a file or wakes a task.
+    pub fn note_write(&self, descriptor: i32) {
+        self.files().note_write(descriptor, self.time_of_day());
+        if thread::kind() != ThreadKind::Own || self.new_threads.is_empty() {
+            return;
+        }
+        if lock(&self.runtime).wakers.contains(&descriptor) {
+            let name = std::thread::current().name().unwrap_or("<unnamed>").to_owned();
+            self.process.world.fail(self.process.id, Cause::WaitsForThread { name });
+        }
+    }
+
+    /// Returns what the run knows about files.
+    pub fn files(&self) -> MutexGuard<'_, Files> {
+        lock(&self.process.world.files)
+    }
+
+    /// Notes that the process has opened a file. `unlock` is called if the process ends first.
+    pub fn note_open(&self, descriptor: i32, id: FileId, unlock: Unlock) {
+        self.files().note_open(self.process.id, descriptor, id, unlock);
+    }
+
+    /// Returns the simulated time since the Unix epoch.
+    pub fn time_of_day(&self) -> Duration {
+        match thread::kind() {
+            ThreadKind::Own => EPOCH + self.process.elapsed(),
+            _ => EPOCH + thread::now(),
+        }
+    }
+
+    /// Lets other processes run for a tick, so that one of them can release a file lock.
+    ///
+    /// # Errors
+    /// Fails the run on the runtime's thread, which cannot give up its turn.
+    pub fn wait_for_file_lock(&self) -> io::Result<()> {
+        if thread::kind() != ThreadKind::Blocking {
+            return Err(self.refuse(Escape::FileLock));
+        }
+        self.blocking.wait(None, Some(thread::now() + TICK));
+        Ok(())
+    }
+
     /// Returns the name of the process's host.
     pub fn host_name(&self) -> &str {
         self.process.name()
@@ -314,7 +391,9 @@ impl Kernel {
         }
         self.note(Notice::Thread);
         let kernel = Arc::clone(self);
+        let new_thread = self.new_threads.add();
         Some(Box::new(move || {
+            new_thread.note_start();
             std::mem::forget(kernel.process.enter());
             CURRENT.set(Some(kernel));
             thread::set_kind(ThreadKind::Own);
@@ -322,10 +401,11 @@ impl Kernel {
     }
 
     /// Notes that a real descriptor is added to an epoll instance.
-    pub fn note_registration(&self, epoll: i32) {
+    pub fn note_registration(&self, epoll: i32, descriptor: i32) {
         let mut runtime = lock(&self.runtime);
         if runtime.phase == Phase::Building {
             runtime.epoll.push(epoll);
+            runtime.wakers.push(descriptor);
         } else if runtime.epoll.contains(&epoll) {
             runtime.has_real_descriptors = true;
             self.note(Notice::Descriptor);
@@ -394,6 +474,8 @@ impl Kernel {
         let nothing = Polled::Events(Vec::new());
         let tick_end = self.process.elapsed() + TICK;
         thread::reset_spin_count();
+        thread::advance_to(thread::now() + POLL_TIME);
+        self.count_busy_poll();
         // The process has slept or computed beyond this tick.
         if thread::now() >= tick_end {
             self.end_turn(thread::now());
@@ -412,6 +494,8 @@ impl Kernel {
         if timeout == Some(Duration::ZERO) || self.main.is_woken.load(Relaxed) {
             return nothing;
         }
+        lock(&self.runtime).busy_polls = 0;
+        self.new_threads.settle();
         let timer = thread::now().saturating_add(timeout.unwrap_or(Duration::MAX));
         let due = timer.min(self.blocking.next_timeout());
         if due < tick_end {
@@ -422,10 +506,19 @@ impl Kernel {
         nothing
     }
 
+    fn count_busy_poll(&self) {
+        let mut runtime = lock(&self.runtime);
+        runtime.busy_polls = runtime.busy_polls.saturating_add(1);
+        if runtime.busy_polls == MAX_BUSY_POLLS {
+            drop(runtime);
+            self.process.world.interrupt();
+        }
+    }
+
     /// Returns true once in each turn, if the runtime has real descriptors.
     fn take_poll_of_real_descriptors(&self) -> bool {
         let mut runtime = lock(&self.runtime);
-        if runtime.phase != Phase::Begun {
+        if !matches!(runtime.phase, Phase::Begun | Phase::BegunForOther) {
             return false;
         }
         runtime.phase = Phase::Running;

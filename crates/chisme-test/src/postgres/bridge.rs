@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::timeout;
 
 use super::control::Control;
+use super::locks::{self, Client, Waits};
 use super::server::{Blueprint, Lease};
 use super::session::{MAX_BUFFER_BYTES, Request, ServerError, Session, State};
 use crate::escape::Notice;
@@ -37,9 +38,16 @@ const IDLE: ServerError = ("57P05", "terminating connection due to idle-session 
 
 pub(super) struct Bridge {
     /// In the order in which they were accepted. The simulated TCP limits their number.
-    connections: Vec<(TcpStream, Session)>,
+    connections: Vec<Connection>,
     control: Control,
+    waits: Waits,
     lease: Lease,
+}
+
+struct Connection {
+    stream: TcpStream,
+    session: Session,
+    client: Client,
 }
 
 pub(super) async fn serve(
@@ -61,16 +69,15 @@ impl Bridge {
     pub(super) fn new(blueprint: &Blueprint) -> io::Result<Self> {
         let lease = Lease::take(blueprint)?;
         let control = lease.server().connect()?;
-        Ok(Self { connections: Vec::new(), control, lease })
+        Ok(Self { connections: Vec::new(), control, waits: Waits::default(), lease })
     }
 
     /// Rolls back the sessions from before a restart of the simulated host.
     fn abort_sessions(&mut self) -> io::Result<()> {
         let _real_calls = thread::enter_kernel();
         for index in 0..self.connections.len() {
-            let (_, session) = &mut self.connections[index];
-            session.from_client.clear();
-            session.has_client_closed = true;
+            let session = &mut self.connections[index].session;
+            session.abort();
             let pid = session.pid;
             self.cancel(pid, CANCELLED)?;
         }
@@ -83,19 +90,23 @@ impl Bridge {
         listener: &TcpListener,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
-        while let Poll::Ready((client, _)) = listener.poll_accept(cx)? {
+        while let Poll::Ready((stream, _)) = listener.poll_accept(cx)? {
             let _real_calls = thread::enter_kernel();
             let server = UnixStream::connect(self.lease.server().socket())?;
             server.set_nonblocking(true)?;
-            self.connections.push((client, Session::new(server)));
+            // Without a host, the client has moved to a new address, and will send nothing.
+            let Some(host) = stream.tcp().socket(stream.id.peer())?.host else { continue };
+            let client = Client::new(host, stream.id);
+            self.connections.push(Connection { stream, session: Session::new(server), client });
         }
         let mut has_news = false;
-        for (client, session) in &mut self.connections {
-            write_answers(client, session, cx);
-            has_news |= read_requests(client, session, cx)?;
+        for Connection { stream, session, .. } in &mut self.connections {
+            write_answers(stream, session, cx);
+            has_news |= read_requests(stream, session, cx)?;
         }
-        self.connections
-            .retain(|(_, session)| session.state != State::Closed || !session.to_client.is_empty());
+        self.connections.retain(|Connection { session, .. }| {
+            session.state != State::Closed || !session.to_client.is_empty()
+        });
         if has_news { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
@@ -105,25 +116,58 @@ impl Bridge {
         while self.forward_request(process)? || self.fire_timer(process)? {
             self.settle(process)?;
         }
-        if self.lease.usage.has_real_clock {
-            process.note(Notice::DatabaseClock);
-        }
-        for (client, session) in &self.connections {
+        self.note_limits(process);
+        self.report_locks(process)?;
+        for Connection { stream, session, .. } in &self.connections {
             // A connection from before a restart has no socket any more.
             let settings = keepalive(session);
-            if let Ok(socket) = client.tcp().socket(client.id) {
+            if let Ok(socket) = stream.tcp().socket(stream.id) {
                 socket.settings = settings;
             }
         }
-        let timers = self.sessions().filter_map(next_timer);
-        Ok(timers.min().map_or(Duration::MAX, |(due, _)| due))
+        Ok(self.next_work())
+    }
+
+    fn next_work(&self) -> Duration {
+        let mut times = Vec::new();
+        for Connection { session, client, .. } in &self.connections {
+            if session.is_paused() {
+                return Duration::ZERO;
+            }
+            times.extend(next_timer(session).map(|(due, _)| due));
+            times.extend(client.log_due(session));
+        }
+        times.into_iter().min().unwrap_or(Duration::MAX)
+    }
+
+    /// Notes where the database has behaved differently from a real one.
+    fn note_limits(&self, process: &Process) {
+        let usage = self.lease.usage;
+        if usage.has_real_clock {
+            process.note(Notice::DatabaseClock);
+        }
+        if usage.has_inexact_timeouts || self.sessions().any(|one| one.has_invalid_timeout) {
+            process.note(Notice::DatabaseTimeout);
+        }
+        if usage.has_immediate_commits {
+            process.note(Notice::NoOverlap);
+        }
+    }
+
+    fn report_locks(&mut self, process: &Process) -> io::Result<()> {
+        let mut sessions = Vec::new();
+        for Connection { session, client, .. } in &mut self.connections {
+            sessions.push((&*session, client));
+        }
+        locks::log_waits(&mut sessions, &mut self.control, process)?;
+        locks::publish_holders(&mut sessions, &mut self.control, self.lease.usage, process)
     }
 
     /// Hands one request to the server. Returns false if there is none.
     fn forward_request(&mut self, process: &Process) -> io::Result<bool> {
         let now = process.elapsed();
         for index in 0..self.connections.len() {
-            let (_, session) = &mut self.connections[index];
+            let session = &mut self.connections[index].session;
             let Some(request) = session.take_request(&mut self.lease.usage, now)? else { continue };
             self.set_clocks(now)?;
             if let Request::Cancel(pid) = request {
@@ -138,11 +182,11 @@ impl Bridge {
     fn fire_timer(&mut self, process: &Process) -> io::Result<bool> {
         let now = process.elapsed();
         for index in 0..self.connections.len() {
-            let timer = next_timer(&self.connections[index].1);
+            let timer = next_timer(&self.connections[index].session);
             let Some((_, error)) = timer.filter(|(due, _)| *due <= now) else { continue };
             process.world.log(process.id, Source::User, error.1);
             self.set_clocks(now)?;
-            let (_, session) = &mut self.connections[index];
+            let session = &mut self.connections[index].session;
             if session.state == State::Idle {
                 session.send_error("FATAL", error);
                 session.close();
@@ -169,7 +213,7 @@ impl Bridge {
         let usage = self.lease.usage;
         let was_busy: Vec<bool> = self.sessions().map(Session::is_answer_due).collect();
         self.wait_for_answers(process)?;
-        for ((_, session), was_busy) in self.connections.iter_mut().zip(was_busy) {
+        for (session, was_busy) in self.sessions_mut().zip(was_busy) {
             if usage.has_signals || (usage.has_timeouts && was_busy) {
                 session.refresh()?;
             }
@@ -187,7 +231,7 @@ impl Bridge {
     fn wait_for_answers(&mut self, process: &Process) -> io::Result<()> {
         while self.sessions().any(Session::is_answer_due) && !process.world.is_stuck() {
             let mut has_moved = false;
-            for (_, session) in self.connections.iter_mut().filter(|(_, one)| one.is_answer_due()) {
+            for session in self.sessions_mut().filter(|one| one.is_answer_due()) {
                 has_moved |= session.exchange(process.elapsed())?;
             }
             if has_moved {
@@ -231,16 +275,7 @@ impl Bridge {
             }
             pids.push(session.pid);
         }
-        let question = format!(
-            "with recursive waits(waiter, blocker) as (
-                 select pid, unnest(pg_blocking_pids(pid) || pg_safe_snapshot_blocking_pids(pid))
-                 from unnest(array{pids:?}) as pid
-                 union select waiter, unnest(pg_blocking_pids(blocker)) from waits
-             ) select count(distinct waiter) = {} and bool_and(waiter <> blocker) from waits;",
-            pids.len()
-        );
-        // Ask twice, because a process may free another one just before it blocks itself.
-        Ok(self.control.query(&question.repeat(2))? == ["t", "t"])
+        self.waits.are_blocked(&pids, &mut self.control)
     }
 
     fn set_clocks(&self, now: Duration) -> io::Result<()> {
@@ -249,11 +284,15 @@ impl Bridge {
     }
 
     fn sessions(&self) -> impl Iterator<Item = &Session> {
-        self.connections.iter().map(|(_, session)| session)
+        self.connections.iter().map(|connection| &connection.session)
+    }
+
+    fn sessions_mut(&mut self) -> impl Iterator<Item = &mut Session> {
+        self.connections.iter_mut().map(|connection| &mut connection.session)
     }
 
     fn session(&mut self, pid: i32) -> Option<&mut Session> {
-        self.connections.iter_mut().map(|(_, session)| session).find(|session| session.pid == pid)
+        self.sessions_mut().find(|session| session.pid == pid)
     }
 }
 

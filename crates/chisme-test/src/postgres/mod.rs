@@ -1,13 +1,18 @@
 //! A simulated host with a real Postgres behind it. See [`Simulation::postgres`].
 //!
 //! The host forwards its simulated connections to a throwaway server, one request at a time.
-//! Simulated time stands still until the server has answered, or waits for a lock.
+//! Simulated time stands still until the server has answered, or waits for a lock. Each commit
+//! follows one tick after its statement, so the statements of different sessions can overlap.
 
 mod bridge; // the process that forwards
 mod control; // the kit's own connection
+mod lexer; // tells code from strings and comments
+mod locks; // who holds locks, and who waits for them
 mod server; // starts and reuses servers
 mod session; // one forwarded connection
 mod sql; // rewrites what would use the real clock
+mod steps; // splits a simple query
+mod timeouts; // the settings whose timers the kit runs
 
 use std::cell::RefCell;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

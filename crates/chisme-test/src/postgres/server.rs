@@ -13,7 +13,8 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use tempfile::TempDir;
 
 use super::control::Control;
-use super::sql::{TIMEOUTS, Usage};
+use super::sql::Usage;
+use super::timeouts::TIMEOUTS;
 use crate::world::{EPOCH, lock};
 
 /// How many servers wait for a further run. Beyond that, the one that has waited longest stops.

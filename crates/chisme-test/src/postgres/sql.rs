@@ -1,123 +1,245 @@
 //! Rewrites the parts of a statement that would use the server's real clock.
 
+use std::ops::Range;
 use std::sync::LazyLock;
-use std::time::Duration;
 
 use regex_lite::{Captures, Regex};
 
-/// The settings whose timers the kit runs. The server stores each as `chisme.NAME`, which has the
-/// same scopes and no effect.
-pub(super) const TIMEOUTS: [&str; 8] = [
-    "statement_timeout",
-    "lock_timeout",
-    "idle_in_transaction_session_timeout",
-    "idle_session_timeout",
-    "tcp_keepalives_idle",
-    "tcp_keepalives_interval",
-    "tcp_keepalives_count",
-    "tcp_user_timeout",
+use super::lexer::{Kind, Token, statements, tokens};
+use super::timeouts::{TIMEOUTS, find_timeout, parse_timeout};
+
+/// The keywords for the current time that the kit replaces, with their types.
+const CLOCK_KEYWORDS: [(&str, &str); 3] = [
+    ("current_timestamp", "timestamptz"),
+    ("localtimestamp", "timestamp"),
+    ("current_date", "date"),
 ];
 
-const COMMENT: &str = r"--[^\n]*|/\*.*?\*/";
+const REAL_CLOCK_LITERALS: [&str; 4] = ["'now'", "'today'", "'tomorrow'", "'yesterday'"];
+const REAL_CLOCK_NAMES: [&str; 8] = [
+    "current_time",
+    "localtime",
+    "timeofday",
+    "moddatetime",
+    "pg_stat_activity",
+    "pg_sleep",
+    "pg_sleep_for",
+    "pg_sleep_until",
+];
 
-static TIMEOUT_NAME: LazyLock<Regex> =
-    LazyLock::new(|| regex(&format!(r"\b({})\b", TIMEOUTS.join("|"))));
-
-/// A comment or the `SET` of an `UPDATE`, which stay as they are, or the use of a timeout.
-static TIMEOUT: LazyLock<Regex> = LazyLock::new(|| {
-    let update = r"\bupdate\s[^;]*?\bset\s";
-    let command = r"\b(?:set|local|session|show|reset)\s+";
-    let function = r"(?:set_config|current_setting)\s*\(\s*'";
-    regex(&format!(r"{COMMENT}|{update}|({command}|{function})({})\b", TIMEOUTS.join("|")))
+/// A timeout in the `options` of a new connection, such as `lock_timeout=5s`.
+static OPTION: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = format!(r"(?i)\b({})=((?:\\.|\S)*)", TIMEOUTS.join("|"));
+    Regex::new(&pattern).expect("the pattern is valid")
 });
-
-/// Strings, quoted names and comments, which stay as they are, or a keyword for the current time.
-static CLOCK: LazyLock<Regex> = LazyLock::new(|| {
-    let quoted = r#"\be'(?:\\.|''|[^'\\])*'|'[^']*'|"[^"]*""#;
-    let keyword = r"\b(current_timestamp|localtimestamp|current_date)\b";
-    regex(&format!(r"{quoted}|{COMMENT}|{keyword}(\s*\(\s*\d\s*\))?"))
-});
-
-static REAL_CLOCK: LazyLock<Regex> = LazyLock::new(|| {
-    let literal = "'(now|today|tomorrow|yesterday)'";
-    // A keyword that has been rewritten follows a dot.
-    let keyword = r"[^.]\b(current_time(stamp)?|localtime(stamp)?|current_date)\b";
-    let function = r"\b(timeofday|moddatetime|pg_stat_activity)\b|\bage\s*\(([^,()]|\([^()]*\))*\)";
-    regex(&format!("{literal}|{keyword}|{function}"))
-});
-
-static SIGNAL: LazyLock<Regex> = LazyLock::new(|| regex(r"\b(listen|pg_terminate_backend)\b"));
-
-static GLOBAL_CHANGE: LazyLock<Regex> =
-    LazyLock::new(|| regex(r"\b(create|alter|drop)\s+(role|user|system|database)\b"));
 
 /// What the statements of a database have used so far.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Usage {
     pub(super) has_timeouts: bool,
+    /// Whether a timeout is set or read in a way that differs from a real server.
+    pub(super) has_inexact_timeouts: bool,
     /// Whether one session may make the server send something to another one, which is idle.
     pub(super) has_signals: bool,
     pub(super) has_real_clock: bool,
+    pub(super) has_advisory_locks: bool,
+    /// Whether a statement has committed without giving others the chance to overlap with it.
+    pub(super) has_immediate_commits: bool,
     /// Whether something has changed that outlasts the database, such as a role.
     pub(super) has_global_changes: bool,
 }
 
+/// Replaces a part of the SQL.
+struct Edit {
+    range: Range<usize>,
+    text: String,
+}
+
+/// A token within its statement.
+#[derive(Clone, Copy)]
+struct Place<'a> {
+    before: &'a [Token<'a>],
+    token: Token<'a>,
+    after: &'a [Token<'a>],
+}
+
 impl Usage {
     pub(super) fn rewrite(&mut self, sql: &str) -> String {
-        let renamed = TIMEOUT.replace_all(sql, replace_timeout);
-        self.has_timeouts |= renamed != sql;
-        let sql = CLOCK.replace_all(&renamed, replace_clock).into_owned();
-        self.has_real_clock |= REAL_CLOCK.is_match(&sql);
-        self.has_signals |= SIGNAL.is_match(&sql);
-        self.has_global_changes |= GLOBAL_CHANGE.is_match(&sql);
-        sql
+        let mut rewritten = String::new();
+        let mut copied = 0;
+        for statement in statements(&tokens(sql)) {
+            for (index, &token) in statement.iter().enumerate() {
+                let place =
+                    Place { before: &statement[..index], token, after: &statement[index + 1..] };
+                self.observe(place);
+                let Some(Edit { range, text }) = self.edit(place) else { continue };
+                rewritten += &sql[copied..range.start];
+                rewritten += &text;
+                copied = range.end;
+            }
+        }
+        rewritten + &sql[copied..]
     }
 
-    /// Rewrites the name or the value of a new connection's parameter, such as `options`.
-    pub(super) fn rewrite_parameter(&mut self, text: &str) -> String {
-        self.has_timeouts |= TIMEOUT_NAME.is_match(text);
-        TIMEOUT_NAME.replace_all(text, "chisme.$1").into_owned()
+    /// Rewrites a parameter of a new connection. An invalid timeout stays, so the server rejects it.
+    pub(super) fn rewrite_parameter(&mut self, name: &str, value: &str) -> (String, String) {
+        if name == "options" {
+            let options = OPTION.replace_all(value, |found: &Captures<'_>| {
+                let name = self.rename(&found[1], &found[2].replace('\\', ""));
+                format!("{name}={}", &found[2])
+            });
+            return (name.to_owned(), options.into_owned());
+        }
+        (self.rename(name, value), value.to_owned())
+    }
+
+    fn rename(&mut self, name: &str, value: &str) -> String {
+        if find_timeout(name).and_then(|name| parse_timeout(name, value)).is_none() {
+            return name.to_owned();
+        }
+        self.has_timeouts = true;
+        format!("chisme.{name}")
+    }
+
+    fn observe(&mut self, place: Place<'_>) {
+        let Place { token, after, .. } = place;
+        self.has_real_clock |= token.is_any(&REAL_CLOCK_LITERALS)
+            || token.is_any(&REAL_CLOCK_NAMES)
+            || (token.is("age") && is_single_argument(after));
+        self.has_signals |= token.is_any(&["listen", "pg_terminate_backend"]);
+        self.has_advisory_locks |=
+            token.kind == Kind::Word && token.text.to_ascii_lowercase().contains("_advisory_");
+        self.has_global_changes |= token.is_any(&["role", "user", "system", "database"])
+            && place.follows_any(&["create", "alter", "drop"]);
+    }
+
+    fn edit(&mut self, place: Place<'_>) -> Option<Edit> {
+        if place.is_code() {
+            return Some(self.rewrite_code(place.token));
+        }
+        match find_timeout(place.token.content()) {
+            Some(name) => self.rename_timeout(name, place),
+            None => replace_clock(place),
+        }
+    }
+
+    fn rewrite_code(&mut self, token: Token<'_>) -> Edit {
+        let text = match token.kind {
+            Kind::DollarString => self.rewrite(token.content()),
+            _ => self.rewrite(&token.content().replace("''", "'")).replace('\'', "''"),
+        };
+        Edit { range: token.content_range(), text }
+    }
+
+    fn rename_timeout(&mut self, name: &str, place: Place<'_>) -> Option<Edit> {
+        if place.is_first_argument_of("set_config") || place.is_set() {
+            self.check_value(name, place)?;
+        } else if place.is_first_argument_of("current_setting") || place.follows_any(&["show"]) {
+            // The server would convert the value to its largest unit.
+            self.has_inexact_timeouts = true;
+        } else if !place.follows_any(&["reset"]) {
+            self.has_inexact_timeouts |= place.comes_after_any(&["pg_settings"]);
+            return None;
+        }
+        self.has_timeouts = true;
+        let start = place.token.content_range().start;
+        Some(Edit { range: start..start, text: "chisme.".to_owned() })
+    }
+
+    /// Returns `None` if a timeout is set to an invalid constant. The statement then keeps the real
+    /// name, so that the server rejects it in its own words.
+    fn check_value(&mut self, name: &str, place: Place<'_>) -> Option<()> {
+        // The `SET` clause of a function holds only during a call, which the kit does not see.
+        self.has_inexact_timeouts |= place.comes_after_any(&["function", "procedure"]);
+        match place.after {
+            [_, value] | [_, value, Token { text: ",", .. }, ..] if is_constant(value) => {
+                parse_timeout(name, value.content()).map(drop)
+            }
+            [_, Token { text: "-", .. }, _] => None,
+            _ => Some(()),
+        }
     }
 }
 
-fn replace_timeout(found: &Captures<'_>) -> String {
-    let Some(name) = found.get(2) else { return found[0].to_owned() };
-    format!("{}chisme.{}", &found[1], name.as_str())
+impl Place<'_> {
+    fn follows_any(&self, words: &[&str]) -> bool {
+        self.before.last().is_some_and(|previous| previous.is_any(words))
+    }
+
+    fn comes_after_any(&self, words: &[&str]) -> bool {
+        self.before.iter().any(|earlier| earlier.is_any(words))
+    }
+
+    fn is_first_argument_of(&self, function: &str) -> bool {
+        let [.., name, parenthesis] = self.before else { return false };
+        matches!(self.token.kind, Kind::String | Kind::DollarString)
+            && name.is(function)
+            && parenthesis.is("(")
+    }
+
+    /// Returns whether the token is the name in a `SET` command, and not a column of an `UPDATE`.
+    fn is_set(&self) -> bool {
+        match self.before {
+            [.., set, scope] if set.is("set") => scope.is_any(&["local", "session"]),
+            _ => self.follows_any(&["set"]) && !self.comes_after_any(&["update"]),
+        }
+    }
+
+    /// Returns whether the token is a string with code: the body of a function or of `DO`, or what
+    /// PL/pgSQL executes. Other strings are data.
+    fn is_code(&self) -> bool {
+        if !matches!(self.token.kind, Kind::String | Kind::DollarString) {
+            return false;
+        }
+        if self.before.first().is_some_and(|first| first.is("do")) {
+            return true;
+        }
+        if self.is_first_argument_of("format") || self.follows_any(&["execute", "|"]) {
+            return self.comes_after_any(&["execute"]);
+        }
+        self.follows_any(&["as"]) && self.comes_after_any(&["function", "procedure"])
+    }
 }
 
 /// Replaces a keyword with a call of the kit's function of that name, so a column keeps its name.
-fn replace_clock(found: &Captures<'_>) -> String {
-    let Some(keyword) = found.get(1) else { return found[0].to_owned() };
-    let keyword = keyword.as_str().to_ascii_lowercase();
-    let precision = found.get(2).map_or("", |precision| precision.as_str());
-    let kind = match keyword.as_str() {
-        "current_timestamp" => "timestamptz",
-        "localtimestamp" => "timestamp",
-        _ => "date",
+fn replace_clock(place: Place<'_>) -> Option<Edit> {
+    let (keyword, kind) =
+        CLOCK_KEYWORDS.into_iter().find(|(keyword, _)| place.token.is(keyword))?;
+    // In these places, a keyword is the name of a column.
+    if place.follows_any(&["as", "."]) {
+        return None;
+    }
+    let (precision, end) = match place.after {
+        [open, digits, close, ..] if open.is("(") && is_number(digits) && close.is(")") => {
+            (format!("({})", digits.text), close.end())
+        }
+        _ => (String::new(), place.token.end()),
     };
-    format!("cast(pg_catalog.{keyword}() as {kind}{precision})")
+    let text = format!("cast(pg_catalog.{keyword}() as {kind}{precision})");
+    Some(Edit { range: place.token.start..end, text })
 }
 
-/// Parses the value of a timeout, such as `500` or `5s`. Returns `None` if it is off or invalid.
-/// A plain number is in seconds for keepalive, and otherwise in milliseconds.
-pub(super) fn parse_timeout(name: &str, value: &str) -> Option<Duration> {
-    let number = value.trim().trim_end_matches(char::is_alphabetic);
-    let seconds = match &value.trim()[number.len()..] {
-        "" if name.starts_with("tcp_keepalives") => 1.0,
-        "us" => 1e-6,
-        "" | "ms" => 1e-3,
-        "s" => 1.0,
-        "min" => 60.0,
-        "h" => 3_600.0,
-        "d" => 86_400.0,
-        _ => return None,
-    };
-    let timeout = Duration::try_from_secs_f64(seconds * number.trim().parse::<f64>().ok()?).ok()?;
-    Some(timeout).filter(|timeout| !timeout.is_zero())
+fn is_constant(token: &Token<'_>) -> bool {
+    token.kind == Kind::String || is_number(token)
 }
 
-fn regex(pattern: &str) -> Regex {
-    Regex::new(&format!("(?is){pattern}")).expect("the pattern is valid")
+fn is_number(token: &Token<'_>) -> bool {
+    token.text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Returns whether the tokens begin with a list of one argument.
+fn is_single_argument(tokens: &[Token<'_>]) -> bool {
+    let mut depth = 0;
+    for token in tokens {
+        match (token.text, depth) {
+            ("(", _) => depth += 1,
+            (_, 0) | (",", 1) => return false,
+            (")", 1) => return true,
+            (")", _) => depth -= 1,
+            _ => {}
+        }
+    }
+    false
 }
 
 #[cfg(test)]
@@ -134,7 +256,12 @@ mod tests {
     fn clock_keywords_become_calls_of_the_simulated_clock() {
         for (sql, rewritten) in [
             ("CURRENT_TIMESTAMP", "cast(pg_catalog.current_timestamp() as timestamptz)"),
-            ("current_timestamp (3)", "cast(pg_catalog.current_timestamp() as timestamptz (3))"),
+            ("current_timestamp (3)", "cast(pg_catalog.current_timestamp() as timestamptz(3))"),
+            ("do $$ current_date $$", "do $$ cast(pg_catalog.current_date() as date) $$"),
+            (
+                "create function f() as 'select ''current_date'', current_date'",
+                "create function f() as 'select ''current_date'', cast(pg_catalog.current_date() as date)'",
+            ),
             ("LocalTimestamp", "cast(pg_catalog.localtimestamp() as timestamp)"),
             ("'it''s', current_date", "'it''s', cast(pg_catalog.current_date() as date)"),
             ("/* ' */ current_date", "/* ' */ cast(pg_catalog.current_date() as date)"),
@@ -149,6 +276,10 @@ mod tests {
         for (sql, rewritten) in [
             ("SET lock_timeout = 5", "SET chisme.lock_timeout = 5"),
             ("set local statement_timeout to '1s'", "set local chisme.statement_timeout to '1s'"),
+            (
+                "do $$ execute format('set lock_timeout = ''1s'' ') $$",
+                "do $$ execute format('set chisme.lock_timeout = ''1s'' ') $$",
+            ),
             ("SHOW idle_session_timeout", "SHOW chisme.idle_session_timeout"),
             ("RESET tcp_user_timeout", "RESET chisme.tcp_user_timeout"),
             ("set_config('lock_timeout', $1, true)", "set_config('chisme.lock_timeout', $1, true)"),
@@ -157,8 +288,9 @@ mod tests {
             assert_eq!(Usage::default().rewrite(sql), rewritten);
             assert!(usage_of(sql).has_timeouts, "{sql}");
         }
-        let options = Usage::default().rewrite_parameter("-c lock_timeout=5 -c work_mem=64");
-        assert_eq!(options, "-c chisme.lock_timeout=5 -c work_mem=64");
+        let options = "-c lock_timeout=5 -c statement_timeout=5sec -c work_mem=64";
+        let (_, rewritten) = Usage::default().rewrite_parameter("options", options);
+        assert_eq!(rewritten, options.replace("lock_", "chisme.lock_"));
     }
 
     #[test]
@@ -172,9 +304,23 @@ mod tests {
             "SELECT /* current_date\nSET lock_timeout */ 1",
             "UPDATE jobs SET lock_timeout = 5",
             "SELECT lock_timeout FROM jobs",
+            "INSERT INTO notes VALUES ('set lock_timeout = 5', $$show lock_timeout; current_date$$)",
+            "SELECT 1 AS current_date, days.current_timestamp",
+            "INSERT INTO jobs VALUES (1) ON CONFLICT (id) DO UPDATE SET lock_timeout = 5",
         ] {
             assert_eq!(Usage::default().rewrite(sql), sql);
             assert!(!usage_of(sql).has_timeouts, "{sql}");
+        }
+    }
+
+    #[test]
+    fn invalid_timeout_keeps_its_name_so_that_the_server_rejects_it() {
+        for sql in [
+            "SET statement_timeout = '5 seconds'",
+            "ALTER ROLE app SET lock_timeout TO -1",
+            "SELECT set_config('lock_timeout', '1m', false)",
+        ] {
+            assert_eq!(Usage::default().rewrite(sql), sql);
         }
     }
 
@@ -184,24 +330,17 @@ mod tests {
             assert!(usage_of(sql).has_real_clock, "{sql}");
         }
         assert!(!usage_of("SELECT now(), age(died, born) FROM people").has_real_clock);
+        for sql in [
+            "SHOW lock_timeout",
+            "SELECT setting FROM pg_settings WHERE name = 'lock_timeout'",
+            "ALTER FUNCTION claim SET lock_timeout = 5",
+        ] {
+            assert!(usage_of(sql).has_inexact_timeouts, "{sql}");
+        }
+        assert!(!usage_of("SET lock_timeout = 5; RESET lock_timeout").has_inexact_timeouts);
         assert!(usage_of("LISTEN jobs").has_signals);
         assert!(usage_of("CREATE ROLE reader").has_global_changes);
         let plain = usage_of("CREATE TABLE listeners (role text)");
         assert!(!plain.has_signals && !plain.has_global_changes);
-    }
-
-    #[test]
-    fn timeouts_are_parsed_with_the_units_of_postgres() {
-        for (name, value, millis) in [
-            ("lock_timeout", "500", Some(500)),
-            ("lock_timeout", " 1.5 s", Some(1_500)),
-            ("lock_timeout", "2min", Some(120_000)),
-            ("tcp_keepalives_idle", "60", Some(60_000)),
-            ("lock_timeout", "0", None),
-            ("lock_timeout", "-1", None),
-            ("lock_timeout", "5 weeks", None),
-        ] {
-            assert_eq!(parse_timeout(name, value), millis.map(Duration::from_millis), "{value}");
-        }
     }
 }

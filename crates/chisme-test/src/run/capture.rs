@@ -2,18 +2,20 @@
 
 use std::fmt::{self, Write};
 use std::panic::{self, PanicHookInfo};
-use std::sync::{Arc, LazyLock, Mutex, Weak};
+use std::sync::{Arc, LazyLock, Mutex, Once, Weak};
 
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::{DefaultGuard, NoSubscriber};
 use tracing::{Dispatch, Event, Metadata, Subscriber};
+use tracing_log::{AsLog, LogTracer};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
 
-use crate::error::{Cause, Error};
+use super::exit::handle_panic;
+use crate::error::Error;
 use crate::kernel::thread::{self, ThreadKind};
 use crate::links::hosts::HostId;
 use crate::process::Process;
@@ -44,7 +46,7 @@ pub(crate) fn panics() {
     panic::set_hook(Box::new(move |panic| {
         let _installed = &installed;
         let Some(process) = Process::current() else { return ORIGINAL(panic) };
-        process.world.fail(process.id, Cause::Panic(describe(panic)));
+        handle_panic(&process, describe(panic));
         // Such a thread may have outlived its run, and work for another test.
         if thread::kind() == ThreadKind::Own {
             ORIGINAL(panic);
@@ -67,6 +69,9 @@ pub(crate) fn prepare() {
     // decide whether it is enabled. That thread may run another test, without a subscriber.
     static SECOND: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
     LazyLock::force(&SECOND);
+    // The `log` crate has one logger for the whole program. If the test has set its own, it stays.
+    static LOGGER: Once = Once::new();
+    LOGGER.call_once(|| _ = LogTracer::init_with_filter(LevelFilter::INFO.as_log()));
 }
 
 /// Records this thread's `tracing` events from the level INFO on, until the guard is dropped.
@@ -153,6 +158,8 @@ impl Visit for Fields {
             ("message", Of::UserEvent) => write!(self.text, " {value:?}"),
             // These fields make a node's lines long, and differ between nodes for the same event.
             ("addr" | "reported_by", Of::NodeEvent) => Ok(()),
+            // These fields say where a line of the `log` crate comes from.
+            (name, _) if name.starts_with("log.") => Ok(()),
             (name, _) => write!(self.text, " {name}={value:?}"),
         };
     }

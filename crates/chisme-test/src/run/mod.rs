@@ -4,6 +4,7 @@
 //! Each process has its own tokio runtime. A run advances them in turns, one tick at a time.
 
 mod capture; // panics and logs
+mod exit; // what the end of a main function means for the run
 pub(crate) mod schedule; // begins, aims and ends faults
 mod supervisor; // starts, freezes and kills the process of one host
 mod tasks; // the runtime of one process
@@ -28,7 +29,8 @@ use crate::links::hosts::HostId;
 use crate::simulation::{Describe, Simulation};
 use crate::world::leases::{Holder, title};
 use crate::world::lock;
-use crate::world::recovery::Streak;
+use crate::world::locks::LockKind;
+use crate::world::recovery::{MAX_TCP_WAIT, Streak};
 use crate::world::timeline::{Source, Timeline};
 use crate::world::{Checks, HostSpec, Role, World};
 
@@ -43,6 +45,8 @@ pub(crate) struct Outcome {
     pub(crate) profile: Profile,
     /// What has happened outside of the simulation, and on which host first.
     pub(crate) notices: BTreeMap<Notice, String>,
+    /// Explains a lock in a database that a dead connection still held at the end.
+    pub(crate) abandoned_lock: Option<String>,
     pub(crate) is_libc_replaced: bool,
 }
 
@@ -53,6 +57,8 @@ pub(crate) struct Profile {
     pub(crate) time_scale: Duration,
     /// When each job first had a leader, and each sharded service a key owner.
     pub(crate) first_held: BTreeMap<Subject, Duration>,
+    /// When an instance first held each kind of lock in a database.
+    pub(crate) first_locked: BTreeMap<LockKind, Duration>,
     /// The roles of the processes to which instances have sent anything over TCP.
     pub(crate) receivers: BTreeSet<Role>,
     pub(crate) checks: Checks,
@@ -162,6 +168,7 @@ impl Run {
         thread::set_now(now);
         thread::reset_spin_count();
         let gained = self.update_leases();
+        self.note_locks();
         self.schedule.update(&self.world, &gained);
         for (supervisor, host) in self.supervisors.iter_mut().zip(&self.world.hosts) {
             if self.schedule.moves(&host.name) {
@@ -200,6 +207,14 @@ impl Run {
         changes.gained
     }
 
+    fn note_locks(&mut self) {
+        for held in lock(&self.world.locks).all() {
+            if self.world.role(held.holder) == Role::Service {
+                self.profile.first_locked.entry(held.kind).or_insert(self.world.now());
+            }
+        }
+    }
+
     fn deliver_segments(&mut self) {
         let mut tcp = lock(&self.world.tcp);
         for &(sender, receiver) in &tcp.sends {
@@ -209,8 +224,16 @@ impl Run {
         }
         let mut network = self.world.network.lock();
         tcp.deliver(&mut network, self.world.now());
+        let mut recovery = lock(&self.world.recovery);
         if tcp.has_backlog(&network) {
-            lock(&self.world.recovery).note_backlog(self.world.now());
+            recovery.note_backlog(self.world.now());
+        }
+        for host in tcp.hosts_with_dead_connections() {
+            recovery.note_dead_connection(host, self.world.now());
+        }
+        if tcp.will_time_out_within(MAX_TCP_WAIT, |host| self.world.role(host) == Role::Dependency)
+        {
+            recovery.note_tcp_wait(self.world.now());
         }
     }
 
@@ -227,10 +250,12 @@ impl Run {
         let Self { world, schedule, supervisors, .. } = self;
         // Take the timeline first, so that what the destructors do cannot change the outcome.
         let timeline = std::mem::take(&mut *lock(&world.timeline));
+        let abandoned = lock(&world.locks).abandoned(&lock(&world.tcp)).cloned();
+        let abandoned_lock = abandoned.map(|held| held.explain(world.name(held.holder)));
         supervisors.into_iter().for_each(Supervisor::shut_down);
         let mut notices = BTreeMap::new();
-        for (&notice, &host) in lock(&world.notices).iter() {
-            notices.insert(notice, world.name(host).to_owned());
+        for (notice, &host) in lock(&world.notices).iter() {
+            notices.insert(notice.clone(), world.name(host).to_owned());
         }
         // The sockets hold wakers, whose runtimes refer back to the world.
         let _sockets = std::mem::take(&mut *lock(&world.tcp));
@@ -246,6 +271,7 @@ impl Run {
             timeline,
             profile,
             notices,
+            abandoned_lock,
             is_libc_replaced: thread::is_libc_replaced(),
         }
     }

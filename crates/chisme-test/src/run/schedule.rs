@@ -17,6 +17,7 @@ use crate::links::hosts::HostId;
 use crate::links::state::LinkFaults;
 use crate::world::leases::{Holder, title};
 use crate::world::lock;
+use crate::world::locks::LockKind;
 use crate::world::timeline::Source;
 use crate::world::{Role, World};
 
@@ -51,6 +52,11 @@ pub(crate) enum Moment {
     },
     /// The target has just become the leader, or a key owner.
     Takeover,
+    /// An instance has held such a lock for `skip` ticks. That instance is the target.
+    Lock {
+        kind: LockKind,
+        skip: u32,
+    },
 }
 
 /// A fault as it has happened.
@@ -111,6 +117,9 @@ impl Schedule {
         for begun in &new {
             world.log(world.id(&begun.victim), Source::Fault, begun.describe());
             lock(&world.recovery).has_had_fault = true;
+            if begun.fault.effect == Effect::Blackhole {
+                lock(&world.tcp).blackholes.extend(links(&begun.fault, world));
+            }
         }
         if !ended.is_empty() || !new.is_empty() {
             self.active.append(&mut new);
@@ -218,6 +227,10 @@ impl Aim {
     /// Prefers an instance that has just taken over, then the victim, then any other holder.
     fn target(&self, world: &World, gained: &[Holder]) -> HostId {
         let victim = world.id(&self.victim);
+        if let Moment::Lock { kind, .. } = self.moment {
+            let holders = lock_holders(kind, world);
+            return holders.into_iter().max_by_key(|host| *host == victim).unwrap_or(victim);
+        }
         let Some(subject) = &self.subject else { return victim };
         let mut holders = lock(&world.leases).holders_of(subject);
         holders.retain(|host| world.role(*host) == Role::Service);
@@ -236,14 +249,33 @@ impl Moment {
                 let has_sent = lock(&world.tcp).sends.iter().any(|&(sender, receiver)| {
                     sender == target && to.is_none_or(|role| role == world.role(receiver))
                 });
-                if has_sent && *skip > 0 {
-                    *skip -= 1;
-                    return false;
-                }
-                has_sent
+                has_sent && count_down(skip)
+            }
+            Self::Lock { kind, skip } => {
+                lock_holders(*kind, world).contains(&target) && count_down(skip)
             }
         }
     }
+}
+
+/// Returns true if no more occasions are to be skipped. Otherwise it counts this one.
+const fn count_down(skip: &mut u32) -> bool {
+    if *skip == 0 {
+        return true;
+    }
+    *skip -= 1;
+    false
+}
+
+/// Returns the instances that hold such a lock in a database.
+fn lock_holders(kind: LockKind, world: &World) -> Vec<HostId> {
+    let mut holders = Vec::new();
+    for held in lock(&world.locks).all() {
+        if held.kind == kind && world.role(held.holder) == Role::Service {
+            holders.push(held.holder);
+        }
+    }
+    holders
 }
 
 impl Begun {

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use rand::RngExt;
 
+use super::exit::{RESTART_DELAY, START_SPAN, run_main};
 use super::tasks::{Tasks, Threads};
-use crate::error::{Cause, Error, Result};
+use crate::error::Cause;
 use crate::fault::{Address, Effect};
+use crate::kernel::thread;
 use crate::links::hosts::HostId;
 use crate::links::state::Power;
 use crate::process::Process;
@@ -15,14 +17,8 @@ use crate::simulation::Main;
 use crate::world::timeline::Source;
 use crate::world::{Role, TICK, World, lock};
 
-/// Dependencies start first, instances at random times within this span, and clients at its end.
-const START_SPAN: Duration = Duration::from_millis(100);
-
 /// The time from SIGTERM to SIGKILL, as in Kubernetes.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
-
-/// How long an instance stays down after it has exited by itself.
-const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// How long a host keeps its old address after its process has ended, so that the last writes of
 /// the process can leave.
@@ -183,8 +179,7 @@ impl Supervisor {
         }
         let process = Process::new(Arc::clone(&self.world), self.host);
         let main = (self.main)(process.clone());
-        let started = process.elapsed();
-        Tasks::spawn(process.clone(), async move { exit(&process, started, main.await) })
+        Tasks::spawn(process.clone(), run_main(process, main))
     }
 
     fn kill(&mut self, tasks: Tasks) -> State {
@@ -207,35 +202,11 @@ impl Supervisor {
         self.world.network.lock().disconnect_nodes(self.host);
         lock(&self.world.tcp).close_all(self.host, self.world.now());
         lock(&self.world.leases).remove_host(self.host);
+        let _real_calls = thread::enter_kernel();
+        lock(&self.world.files).release_locks(self.host);
     }
 
     fn log(&self, text: &str) {
         self.world.log(self.host, Source::Status, text);
     }
-}
-
-fn exit(process: &Process, started: Duration, result: Result) {
-    match result {
-        Ok(()) => process.world.log(process.id, Source::Status, "exits"),
-        Err(error) => exit_with_error(&process.world, process.id, started, error),
-    }
-}
-
-/// Fails the run, unless a fault may have caused the error and a restart may mend it.
-fn exit_with_error(world: &World, host: HostId, started: Duration, error: Error) {
-    let now = world.now();
-    let mut recovery = lock(&world.recovery);
-    if world.role(host) != Role::Service || !recovery.is_recovering(now) {
-        return world.fail(host, Cause::Exit(error));
-    }
-    if now >= recovery.deadline(Duration::ZERO) {
-        return world.fail(host, Cause::CrashLoop { error, limit: recovery.limit() });
-    }
-    recovery.note_exit(now);
-    // This may be a slow crash loop, so wait until the next process has outlived this one.
-    if started > START_SPAN {
-        let outlived = now + 2 * RESTART_DELAY + (now - started);
-        recovery.earliest_end = recovery.earliest_end.max(outlived);
-    }
-    world.log(host, Source::Status, format!("fails, and will be restarted: {}", error.message));
 }

@@ -73,11 +73,12 @@ impl Tasks {
     }
 
     fn run_until_idle(&self, kernel: &Arc<Kernel>) {
-        if !kernel.is_due(self.runtime.handle().metrics().global_queue_depth() > 0) {
+        let woken_tasks = self.runtime.handle().metrics().global_queue_depth();
+        if !kernel.is_due(woken_tasks > 0) {
             return;
         }
         let _kernel = kernel.enter();
-        kernel.begin_turn();
+        kernel.begin_turn(woken_tasks);
         let mut tasks = pin!(self.local.run_until(self.process.world.alarm.notified()));
         self.run_turn(|cx| match kernel.main_waker(cx.waker()) {
             Some(waker) => tasks.as_mut().poll(&mut Context::from_waker(&waker)),

@@ -7,7 +7,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, IteratorRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
-use crate::fault::{Address, Fault, FaultKind};
+use crate::fault::{Address, Effect, Fault, FaultKind};
 use crate::run::Profile;
 use crate::run::schedule::{Aim, Moment, Planned};
 use crate::world::recovery::STABLE_SCALES;
@@ -29,12 +29,13 @@ const LATENCIES: [f64; 5] = [0.0125, 0.05, 0.1, 0.25, 0.75];
 const LOSSES: [f64; 3] = [0.1, 0.3, 0.6];
 
 /// The kinds of which each fault has one. The other kinds modify a fault.
-const BASIC_KINDS: [FaultKind; 9] = [
+const BASIC_KINDS: [FaultKind; 10] = [
     FaultKind::Partition,
     FaultKind::PartitionOneway,
     FaultKind::Delay,
     FaultKind::Loss,
     FaultKind::Reset,
+    FaultKind::Blackhole,
     FaultKind::Freeze,
     FaultKind::Terminate,
     FaultKind::Kill,
@@ -51,6 +52,12 @@ const NEW_ADDRESS_SHARE: f64 = 0.5;
 /// time scales. Without these, a default search often missed a node that founds its own cluster.
 const STARTUP_PARTITION_SHARE: f64 = 0.5;
 const STARTUP_LENGTH: Range<f64> = 1.0..3.0;
+
+/// If the service takes locks in a database: the share of the runs with a fault that aims at the
+/// first such lock, and the share of those faults that are a power loss. A migration holds its lock
+/// for a few milliseconds, once, and 200 runs without this aim did not hit that moment.
+const LOCK_SHARE: f64 = 0.25;
+const LOCK_POWER_OFF_SHARE: f64 = 0.5;
 
 /// How long a rolling restart keeps an instance down, and waits for the next, in time scales.
 const ROLLING_STEP: Range<f64> = 0.05..0.5;
@@ -91,6 +98,11 @@ pub(crate) fn draw(profile: &Profile, limits: &Limits, rng_seed: u64) -> Vec<Pla
             }
         }
     }
+    for Planned { fault, .. } in &mut plan {
+        if fault.effect == Effect::Blackhole {
+            fault.length = None;
+        }
+    }
     if limits.overlap == Overlap::OneAtATime {
         for planned in &mut plan[1..] {
             planned.pause = Some(STABLE_SCALES * profile.time_scale);
@@ -123,8 +135,29 @@ impl<'a> Draw<'a> {
         }
         if self.includes(FaultKind::DuringStartup, STARTUP_SHARE) {
             self.move_into_startup(&mut plan[0]);
+        } else if !self.profile.first_locked.is_empty() && self.rng.random_bool(LOCK_SHARE) {
+            plan[0] = self.fault_at_first_lock(&kinds);
         }
         plan
+    }
+
+    fn fault_at_first_lock(&mut self, kinds: &[FaultKind]) -> Planned {
+        let locks: Vec<_> = self.profile.first_locked.clone().into_iter().collect();
+        let (lock_kind, first_locked) = self.one_of(&locks);
+        // With another random seed, the lock may be taken a little earlier.
+        let mut start = first_locked.saturating_sub(self.scaled(0.1));
+        if self.limits.omitted.contains(&FaultKind::DuringStartup) {
+            start = start.max(self.window().start);
+        }
+        let mut kind = self.one_of(kinds);
+        if self.includes(FaultKind::PowerOff, LOCK_POWER_OFF_SHARE) {
+            kind = FaultKind::PowerOff;
+        }
+        let victim = self.one_of(&self.hosts(&[Role::Service]));
+        let fault = self.fault(kind, victim).at(start).lasting(self.length());
+        let moment = Moment::Lock { kind: lock_kind, skip: self.rng.random_range(0..AIMED_SENDS) };
+        let aim = Aim { victim: victim.to_owned(), subject: None, moment };
+        Planned { fault, aim: Some(aim), pause: None }
     }
 
     /// Half of these faults are in force before any process starts, and outlast its timeouts.
@@ -178,6 +211,7 @@ impl<'a> Draw<'a> {
             }
             FaultKind::Loss => Fault::loss(&side, &peers, self.one_of(&LOSSES)),
             FaultKind::Reset => Fault::reset(&side, &peers),
+            FaultKind::Blackhole => Fault::blackhole(&side, &self.blackhole_peers(&side, peers)),
             FaultKind::Freeze => Fault::freeze(victim),
             FaultKind::Terminate => Fault::terminate(victim),
             FaultKind::Kill => Fault::kill(victim),
@@ -211,6 +245,20 @@ impl<'a> Draw<'a> {
         };
         peers.retain(|host| !side.contains(host));
         if peers.is_empty() { others } else { peers }
+    }
+
+    /// Spares the clients if there is any other peer. A client that hangs on its own dead
+    /// connection would accuse a correct service.
+    fn blackhole_peers(&self, side: &[&str], drawn: Vec<&'a str>) -> Vec<&'a str> {
+        let mut peers = self.hosts(&[Role::Service, Role::Dependency]);
+        peers.retain(|host| !side.contains(host));
+        if peers.is_empty() {
+            return drawn;
+        }
+        if peers.iter().any(|host| drawn.contains(host)) {
+            peers.retain(|host| drawn.contains(host));
+        }
+        peers
     }
 
     /// Returns a time in the window. Half of the faults begin with or during the previous fault, or

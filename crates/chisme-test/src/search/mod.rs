@@ -1,6 +1,7 @@
 //! The entry points: a search over random faults, and the replay of given ones.
 
 mod draw; // random faults
+mod progress; // a line on the terminal
 pub(crate) mod report;
 mod shrink; // fewer and shorter faults
 
@@ -9,7 +10,8 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use self::draw::{Limits, Overlap, draw};
-use self::report::{Failure, print_notices};
+use self::progress::Progress;
+use self::report::{Failure, Notices, print_notices};
 use self::shrink::shrink;
 use crate::error::Cause;
 use crate::fault::{Fault, FaultKind};
@@ -76,7 +78,7 @@ pub struct Search<'a> {
 pub fn replay(describe: impl Fn(&mut Simulation) + Sync, rng_seed: u64, faults: &[Fault]) {
     let plan = faults.iter().cloned().map(Planned::exactly).collect();
     let outcome = run(&describe, rng_seed, plan);
-    assert!(outcome.cause().is_none(), "{}\n", Failure::new(&outcome));
+    assert!(outcome.cause().is_none(), "{}\n", Failure::new(&outcome, &Notices::new()));
     print_notices(&outcome);
 }
 
@@ -128,7 +130,8 @@ impl<'a> Search<'a> {
         self
     }
 
-    /// Runs the search.
+    /// Runs the search. On a terminal it shows its progress, even while the test's output is
+    /// captured.
     ///
     /// # Panics
     /// Panics with the report if a run fails, or as [`try_run`](Self::try_run).
@@ -156,24 +159,39 @@ impl<'a> Search<'a> {
             !self.limits.basic_kinds().is_empty() && self.limits.max_faults > 0,
             "nothing was checked: all faults are turned off"
         );
+        let mut progress = Progress::new();
+        let mut notices = Notices::new();
         // The run without faults has a fixed seed, so a seed's faults are the same in any range.
-        let profile = self.run_once(0, Vec::new())?;
+        let profile = self.run_once(0, Vec::new(), &mut notices, &mut progress)?;
         assert!(
             profile.hosts.iter().any(|host| host.role == Role::Service),
             "nothing was checked: only the instances of Simulation::service get faults"
         );
         for rng_seed in rng_seeds.clone() {
-            self.run_once(rng_seed, draw(&profile, &self.limits, rng_seed))?;
+            progress.show_run(rng_seed, &rng_seeds);
+            let plan = draw(&profile, &self.limits, rng_seed);
+            self.run_once(rng_seed, plan, &mut notices, &mut progress)?;
         }
+        drop(progress);
         println!("no failure with the random seeds {rng_seeds:?}");
         Ok(())
     }
 
     #[track_caller]
-    fn run_once(&self, rng_seed: u64, plan: Vec<Planned>) -> Result<Profile, Failure> {
+    fn run_once(
+        &self,
+        rng_seed: u64,
+        plan: Vec<Planned>,
+        notices: &mut Notices,
+        progress: &mut Progress,
+    ) -> Result<Profile, Failure> {
         let outcome = run(&self.describe, rng_seed, plan);
+        for (notice, host) in &outcome.notices {
+            notices.entry(notice.clone()).or_insert_with(|| host.clone());
+        }
         if outcome.cause().is_some() {
-            return Err(self.explain(outcome));
+            progress.show_shrinking(rng_seed);
+            return Err(self.explain(outcome, notices));
         }
         print_notices(&outcome);
         assert!(
@@ -187,11 +205,12 @@ impl<'a> Search<'a> {
         Ok(outcome.profile)
     }
 
-    fn explain(&self, failed: Outcome) -> Failure {
+    fn explain(&self, failed: Outcome, notices: &Notices) -> Failure {
         let breakdown = failed.timeline.breakdown.as_ref().expect("the run has failed");
-        // Each repetition of a stuck run would wait for the watchdog.
-        if breakdown.cause == Cause::Stuck {
-            return self.report(&failed, None, 0);
+        // Each repetition of a stuck run would wait for the watchdog, and no fault is to blame for
+        // a thread.
+        if matches!(breakdown.cause, Cause::Stuck | Cause::WaitsForThread { .. }) {
+            return self.report(&failed, notices, None, 0);
         }
         // With fewer faults a run ends earlier, possibly before the failure has had time to show.
         let run_for = Some(Duration::from_secs(breakdown.at.as_secs() + 1));
@@ -199,24 +218,30 @@ impl<'a> Search<'a> {
         let shrunk = shrink(&self.lasting(run_for), failed);
         let short_run = run(&self.describe, rng_seed, shrunk.plan());
         if short_run.fails_like(&shrunk) {
-            return self.report(&short_run, None, REPLAYS);
+            return self.report(&short_run, notices, None, REPLAYS);
         }
         // Prefer faults that replay by themselves, unless some of them only prolong the run.
         let again = run(&self.describe, rng_seed, plan);
         if again.fails_like(&shrunk) {
             let plain = shrink(&self.describe, again);
             if plain.faults.len() <= shrunk.faults.len() {
-                return self.report(&plain, None, REPLAYS);
+                return self.report(&plain, notices, None, REPLAYS);
             }
         }
-        self.report(&shrunk, run_for, REPLAYS)
+        self.report(&shrunk, notices, run_for, REPLAYS)
     }
 
-    fn report(&self, failed: &Outcome, run_for: Option<Duration>, replays: usize) -> Failure {
+    fn report(
+        &self,
+        failed: &Outcome,
+        notices: &Notices,
+        run_for: Option<Duration>,
+        replays: usize,
+    ) -> Failure {
         let mut outcomes = Vec::new();
         outcomes
             .resize_with(replays, || run(&self.lasting(run_for), failed.rng_seed, failed.plan()));
-        let mut failure = Failure::new(failed);
+        let mut failure = Failure::new(failed, notices);
         failure.compare_replays(failed, &outcomes);
         failure.add_regression_test(failed, self.name, run_for);
         failure

@@ -1,13 +1,13 @@
 //! The answer of a search: what fails under which faults, the timeline, and a regression test.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
 use crate::error::Cause;
 use crate::escape::Notice;
-use crate::fault::{Address, Fault};
+use crate::fault::{Address, Effect, Fault};
 use crate::kernel::has_signal_handler;
 use crate::run::Outcome;
 use crate::run::schedule::Begun;
@@ -29,6 +29,14 @@ On Linux, `use chisme_libc as _;` removes most of these causes.";
 const CAUSES_WITH_LIBC: &str = "\
 The usual cause is `tokio::select!`, also in libraries: set RUSTFLAGS=\"--cfg tokio_unstable\" to
 seed it. Other causes are state in a `static`, threads, files, fastrand, ahash and UUID version 7.";
+
+const BLACKHOLE_ADVICE: &str = "\
+A connection can vanish without a reset, as behind a NAT or in a failover. Give each call a timeout
+and close the connection when it expires, or turn on TCP keepalive together with TCP_USER_TIMEOUT.
+If you have such a timeout and it is longer than this run, raise `Simulation::time_scale`.";
+
+/// The notices of several runs, each with the host that has caused it first.
+pub(crate) type Notices = BTreeMap<Notice, String>;
 
 /// The faults that break a service. `Display` and `Debug` print the report.
 pub struct Failure {
@@ -55,12 +63,18 @@ impl Failure {
         self.run_for
     }
 
-    pub(crate) fn new(failed: &Outcome) -> Self {
+    /// `earlier` has the notices of earlier runs. A `static` starts its thread only in the first.
+    pub(crate) fn new(failed: &Outcome, earlier: &Notices) -> Self {
         let breakdown = failed.timeline.breakdown.as_ref().expect("the run has failed");
         let mut paragraphs = vec![headline(failed, breakdown)];
-        paragraphs.extend(breakdown.cause.advice().map(str::to_owned));
-        paragraphs.extend(advice_on_faults(failed, breakdown).map(str::to_owned));
-        paragraphs.extend(failed.notices.iter().map(|(notice, host)| note(host, *notice)));
+        paragraphs.extend(advice(failed, breakdown));
+        let mut notices = earlier.clone();
+        // These say nothing about any other run than their own.
+        for notice in [Notice::LockRace, Notice::Signal, Notice::SlowRecovery] {
+            notices.remove(&notice);
+        }
+        notices.extend(failed.notices.clone());
+        paragraphs.extend(notices.iter().map(|(notice, host)| notice.to_note(host)));
         paragraphs.push(timeline(failed));
         let faults = failed.faults.iter().map(|begun| begun.fault.clone()).collect();
         Self { rng_seed: failed.rng_seed, faults, run_for: None, paragraphs }
@@ -117,20 +131,22 @@ impl Failure {
 /// Prints the notices of a run that has passed, once for each test.
 pub(crate) fn print_notices(outcome: &Outcome) {
     thread_local!(static PRINTED: RefCell<BTreeSet<Notice>> = RefCell::default());
-    for (&notice, host) in &outcome.notices {
-        let is_relevant = match notice {
-            Notice::LockRace => false,
-            Notice::Signal => has_signal_handler(),
-            _ => true,
-        };
-        if is_relevant && PRINTED.with_borrow_mut(|printed| printed.insert(notice)) {
-            print_uncaptured(&note(host, notice));
+    for (notice, host) in &outcome.notices {
+        if is_worth_printing(notice)
+            && PRINTED.with_borrow_mut(|printed| printed.insert(notice.clone()))
+        {
+            print_uncaptured(&notice.to_note(host));
         }
     }
 }
 
-fn note(host: &str, notice: Notice) -> String {
-    format!("Note: the simulated process {host} {notice}")
+/// Returns whether a notice matters although its run has passed.
+fn is_worth_printing(notice: &Notice) -> bool {
+    match notice {
+        Notice::LockRace => false,
+        Notice::Signal => has_signal_handler(),
+        _ => true,
+    }
 }
 
 fn headline(failed: &Outcome, breakdown: &Breakdown) -> String {
@@ -150,10 +166,36 @@ fn headline(failed: &Outcome, breakdown: &Breakdown) -> String {
     text
 }
 
+fn advice(failed: &Outcome, breakdown: &Breakdown) -> Vec<String> {
+    let is_outage = matches!(
+        breakdown.cause,
+        Cause::Exit(_)
+            | Cause::CrashLoop { .. }
+            | Cause::NoRecovery { .. }
+            | Cause::CheckHangs { .. }
+            | Cause::ClientHangs { .. }
+    );
+    let mut remedies = Vec::from_iter(failed.abandoned_lock.clone());
+    if failed.faults.iter().any(|begun| begun.fault.effect == Effect::Blackhole) {
+        remedies.push(BLACKHOLE_ADVICE.to_owned());
+    }
+    // The general advice would be to turn the fault off, which hides these bugs.
+    if is_outage && !remedies.is_empty() {
+        return remedies;
+    }
+    let all = [breakdown.cause.advice(), advice_on_faults(failed, breakdown)];
+    all.into_iter().flatten().map(str::to_owned).collect()
+}
+
 /// Returns what to do if a failure may be due to a fault that the user has not expected.
 fn advice_on_faults(failed: &Outcome, breakdown: &Breakdown) -> Option<&'static str> {
     if breakdown.cause == Cause::Stuck && !failed.faults.is_empty() {
         return Some("The faults are not shrunk, because each attempt would take 30 s.");
+    }
+    if let Cause::MainPanic(_) = breakdown.cause {
+        return Some(
+            "If this panic only ends a process that production would restart, as with `connect().await.expect(..)`, call `Simulation::restart_after_panic`.",
+        );
     }
     if failed.faults.iter().any(|begun| begun.fault.address == Address::New) {
         return Some(

@@ -1,12 +1,14 @@
 //! The state that the processes of one run share with each other and with the run's loop.
 
+pub(crate) mod files; // the open files of each process, and the simulated times of files
 pub(crate) mod leases; // who leads, and who owns keys
+pub(crate) mod locks; // who holds locks in a database
 pub(crate) mod recovery; // by when the service must work again
 pub(crate) mod tcp; // the kernels' side of TCP
 pub(crate) mod timeline; // what has happened, and the excerpt that a report shows
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,7 +16,9 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use self::files::Files;
 use self::leases::Leases;
+use self::locks::Locks;
 use self::recovery::Recovery;
 use self::tcp::{SocketId, Tcp};
 use self::timeline::{Breakdown, Line, Source, Timeline};
@@ -48,7 +52,9 @@ pub(crate) struct World {
     /// Ends the turn of a process that is stuck.
     pub(crate) alarm: Notify,
     pub(crate) tcp: Mutex<Tcp>,
+    pub(crate) files: Mutex<Files>,
     pub(crate) leases: Mutex<Leases>,
+    pub(crate) locks: Mutex<Locks>,
     pub(crate) recovery: Mutex<Recovery>,
     pub(crate) checks: Mutex<Checks>,
     /// The faults that processes have injected in this tick.
@@ -112,7 +118,9 @@ impl World {
             is_stuck: AtomicBool::new(false),
             alarm: Notify::new(),
             tcp: Mutex::default(),
+            files: Mutex::new(Files::described()),
             leases: Mutex::default(),
+            locks: Mutex::default(),
             recovery: Mutex::new(recovery),
             checks: Mutex::default(),
             injected: Mutex::default(),
@@ -217,6 +225,9 @@ impl World {
             lines.push(format!("{host} {cause}"));
             lines.extend(cause.advice().map(str::to_owned));
         }
+        for (notice, host) in lock(&self.notices).iter() {
+            lines.push(notice.to_note(self.name(*host)));
+        }
         lines.extend(timeline.excerpt());
         print_uncaptured(&lines.join("\n"));
         FAILURE_STATUS
@@ -229,5 +240,14 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Like `eprintln!`, whose output the test harness shows only after a test has failed.
 pub(crate) fn print_uncaptured(text: &str) {
+    print_progress("");
     _ = writeln!(io::stderr(), "{text}");
+}
+
+/// Replaces the last line of the terminal. Prints nothing if the output goes to a file or a pipe.
+pub(crate) fn print_progress(text: &str) {
+    if io::stderr().is_terminal() {
+        // Turn line wrapping off meanwhile, because only one line can be replaced.
+        _ = write!(io::stderr(), "\r\x1b[K\x1b[?7l{text}\x1b[?7h\r");
+    }
 }

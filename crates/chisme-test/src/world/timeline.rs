@@ -48,6 +48,8 @@ pub(crate) enum Source {
     Status,
     /// The user's code logs.
     User,
+    /// A statement has waited long for a lock in a database.
+    LockWait,
     /// A node logs.
     Node,
     /// A round of a check returns an error.
@@ -71,7 +73,10 @@ impl Breakdown {
     /// Returns whether both are the same failure, apart from the values in their messages.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         match (&self.cause, &other.cause) {
-            (Cause::Panic(one), Cause::Panic(other))
+            (
+                Cause::Panic(one) | Cause::MainPanic(one),
+                Cause::Panic(other) | Cause::MainPanic(other),
+            )
             | (Cause::Exit(one), Cause::Exit(other))
             | (Cause::CrashLoop { error: one, .. }, Cause::CrashLoop { error: other, .. })
             | (Cause::NoRecovery { error: one, .. }, Cause::NoRecovery { error: other, .. }) => {
@@ -122,6 +127,9 @@ impl Timeline {
     fn ranked(&self) -> Vec<(Rank, usize)> {
         let first = self.lines.iter().position(|line| line.source == Source::Fault).unwrap_or(0);
         let mut ranked = Vec::new();
+        // A wait from before the first fault may still go on.
+        let wait = self.lines.range(..first).rposition(|line| line.source == Source::LockWait);
+        ranked.extend(wait.map(|index| (Rank::Status, index)));
         let mut user_lines = Vec::new();
         let mut seen = BTreeSet::new();
         for (index, line) in self.lines.iter().enumerate().skip(first) {
@@ -134,6 +142,9 @@ impl Timeline {
                 Source::User => {
                     user_lines.push(index);
                     (Rank::NewUserLog, Some((line.host.as_str(), wording(&line.text))))
+                }
+                Source::LockWait => {
+                    (Rank::Context, Some((line.host.as_str(), wording(&line.text))))
                 }
                 Source::Node => (Rank::NewEvent, Some(("", vec![line.text.as_str()]))),
                 Source::Check => (Rank::NewEvent, Some(("", wording(&line.text)))),

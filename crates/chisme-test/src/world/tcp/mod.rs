@@ -3,6 +3,7 @@
 //! A segment stays in its sender's outbox until it has arrived. So a fault delays data, and does
 //! not lose or reorder it. `tests/kit/processes/tcp.rs` compares the behaviour with Linux.
 
+mod dead; // connections whose packets no longer arrive
 mod socket;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -23,6 +24,9 @@ const BACKLOG: usize = 128;
 /// The maximum number of connections in a run. It stands for the limit on file descriptors.
 const MAX_CONNECTIONS: usize = 16_384;
 
+/// The data in one packet: the 1,500 bytes of Ethernet, less the headers of IP and TCP.
+const SEGMENT_BYTES: usize = 1_448;
+
 #[derive(Debug, Default)]
 pub(crate) struct Tcp {
     connections: BTreeMap<ConnectionId, Connection>,
@@ -30,10 +34,13 @@ pub(crate) struct Tcp {
     listeners: BTreeMap<(HostId, SocketAddr), Listener>,
     /// Since when each frozen process has been frozen.
     pub(crate) frozen: BTreeMap<HostId, Duration>,
-    /// The links on which a process has written since the last delivery.
+    /// The links on which a process has written since the last delivery, or on which that delivery
+    /// has left part of a write behind.
     pub(crate) sends: BTreeSet<(HostId, HostId)>,
     /// The links whose connections are reset.
     pub(crate) resets: BTreeSet<(HostId, HostId)>,
+    /// The links whose open connections die after the next delivery.
+    pub(crate) blackholes: BTreeSet<(HostId, HostId)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,6 +56,14 @@ pub(crate) enum SocketId {
 struct Connection {
     client: Socket,
     server: Socket,
+    path: Path,
+}
+
+/// Whether the network still carries the packets of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Path {
+    Alive,
+    Dead,
 }
 
 #[derive(Debug, Default)]
@@ -133,7 +148,7 @@ impl Tcp {
         client.send(Segment::Syn, now);
         let id = self.next_id;
         self.next_id.0 += 1;
-        self.connections.insert(id, Connection { client, server });
+        self.connections.insert(id, Connection { client, server, path: Path::Alive });
         Ok(SocketId::Client(id))
     }
 
@@ -202,8 +217,14 @@ impl Tcp {
     /// Delivers the segments that are due.
     pub(crate) fn deliver(&mut self, network: &mut Network, now: Duration) {
         self.sends.clear();
-        let mut wire = Wire { network, listeners: &mut self.listeners, frozen: &self.frozen, now };
-        self.connections.retain(|&id, Connection { client, server }| {
+        let Self { listeners, frozen, sends, .. } = self;
+        let mut wire = Wire { network, listeners, frozen, sends, now };
+        self.connections.retain(|&id, Connection { client, server, path }| {
+            if *path == Path::Dead {
+                wire.lose_packets(client, server);
+                wire.lose_packets(server, client);
+                return !client.is_finished() || !server.is_finished();
+            }
             if let (Some(host), None) = (client.host, server.host) {
                 server.host = wire.network.hosts.locate(host, server.addr);
             }
@@ -221,11 +242,15 @@ impl Tcp {
             }
             !client.is_finished() || !server.is_finished()
         });
+        self.apply_blackholes();
     }
 
     /// Returns whether a retransmission is pending on a link that works.
     pub(crate) fn has_backlog(&self, network: &Network) -> bool {
-        self.connections.values().any(|Connection { client, server }| {
+        self.connections.values().any(|Connection { client, server, path }| {
+            if *path == Path::Dead {
+                return false;
+            }
             let Some((one, other)) = client.host.zip(server.host) else { return false };
             let is_late = client.has_late_data() || server.has_late_data();
             is_late && network.connects(one, other) && network.connects(other, one)
@@ -247,6 +272,7 @@ struct Wire<'a> {
     network: &'a mut Network,
     listeners: &'a mut BTreeMap<(HostId, SocketAddr), Listener>,
     frozen: &'a BTreeMap<HostId, Duration>,
+    sends: &'a mut BTreeSet<(HostId, HostId)>,
     now: Duration,
 }
 
@@ -267,6 +293,7 @@ impl Wire<'_> {
             self.handle_syn(id, receiver);
             return sender.back_off(self.now);
         }
+        let mut room = self.flight_bytes(sender);
         while let Some(segment) = self.due(sender, receiver) {
             if receiver.rejects(segment) {
                 // The reset may be lost, so the sender keeps trying until one arrives.
@@ -277,7 +304,16 @@ impl Wire<'_> {
             if receiver.is_full() && matches!(segment, Segment::Data(_)) && !sender.has_reset() {
                 break;
             }
-            receiver.receive(sender.take_delivered().expect("a segment is due"));
+            if room == 0 && matches!(segment, Segment::Data(_)) {
+                sender.retry_at = self.now;
+                self.sends.insert((from, to));
+                break;
+            }
+            let delivered = sender.take_delivered(room).expect("a segment is due");
+            if let Segment::Data(bytes) = &delivered {
+                room -= bytes.len();
+            }
+            receiver.receive(delivered);
             receiver.note_life_sign(self.now);
             if is_answered {
                 sender.note_life_sign(self.now);
@@ -286,6 +322,30 @@ impl Wire<'_> {
         if !is_answered {
             sender.outbox.push_front(Queued { segment: Segment::Duplicate, written: self.now });
         }
+    }
+
+    /// Returns how many of the queued bytes leave in one flight. Half of the flights end after a
+    /// random packet, as when the congestion window is full. The receiver then reads part of a
+    /// message, and a fault can delay the rest.
+    fn flight_bytes(&mut self, sender: &Socket) -> usize {
+        // Each write begins a new packet, as with `TCP_NODELAY`.
+        let first_packet = match sender.outbox.front() {
+            Some(Queued { segment: Segment::Data(bytes), .. }) => bytes.len().min(SEGMENT_BYTES),
+            _ => sender.outbox_bytes,
+        };
+        let later_packets = (sender.outbox_bytes - first_packet).div_ceil(SEGMENT_BYTES) as u64;
+        if later_packets == 0 || self.network.random().is_multiple_of(2) {
+            return sender.outbox_bytes;
+        }
+        first_packet + SEGMENT_BYTES * (self.network.random() % later_packets) as usize
+    }
+
+    /// Runs the timers of a socket none of whose packets arrive.
+    fn lose_packets(&self, socket: &mut Socket, peer: &Socket) {
+        if self.due(socket, peer).is_some() {
+            socket.back_off(self.now);
+        }
+        socket.take_keepalive_probe(self.now);
     }
 
     /// Sends a keepalive probe if one is due. The peer's kernel answers it at once.

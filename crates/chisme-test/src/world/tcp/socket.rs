@@ -100,12 +100,12 @@ pub(super) enum State {
 #[derive(Debug)]
 pub(crate) struct Socket {
     /// `None` if no host has the address.
-    pub(super) host: Option<HostId>,
+    pub(crate) host: Option<HostId>,
     pub(crate) addr: SocketAddr,
     pub(super) state: State,
     /// What the peer has not acknowledged yet.
     pub(super) outbox: VecDeque<Queued>,
-    outbox_bytes: usize,
+    pub(super) outbox_bytes: usize,
     /// How often the first segment of the outbox was lost, since when, and when it is sent again.
     losses: u32,
     first_loss: Duration,
@@ -307,9 +307,15 @@ impl Socket {
         self.wake();
     }
 
-    /// Removes the first segment of the outbox, which has arrived.
-    pub(super) fn take_delivered(&mut self) -> Option<Segment> {
-        let Queued { segment, .. } = self.outbox.pop_front()?;
+    /// Removes the first segment of the outbox, which has arrived. Data beyond `max_bytes` stays.
+    pub(super) fn take_delivered(&mut self, max_bytes: usize) -> Option<Segment> {
+        let Queued { mut segment, written } = self.outbox.pop_front()?;
+        if let Segment::Data(bytes) = &mut segment
+            && bytes.len() > max_bytes
+        {
+            let rest = Segment::Data(bytes.split_off(max_bytes));
+            self.outbox.push_front(Queued { segment: rest, written });
+        }
         // Only a full buffer keeps a writer waiting.
         if self.outbox_bytes >= BUFFER_BYTES {
             self.wake();
@@ -350,8 +356,7 @@ impl Socket {
     /// many probes have had no answer.
     pub(super) fn take_keepalive_probe(&mut self, now: Duration) -> bool {
         let settings = &self.settings;
-        let is_open = matches!(self.state, State::Open | State::HalfClosed);
-        if !settings.has_keepalive || !is_open || !self.outbox.is_empty() {
+        if !settings.has_keepalive || !self.is_open() || !self.outbox.is_empty() {
             return false;
         }
         let silence = now.saturating_sub(self.last_life_sign);
@@ -368,6 +373,18 @@ impl Socket {
         }
         self.keepalive_probes += 1;
         true
+    }
+
+    /// Returns whether the process has the socket, and believes that it is connected.
+    pub(super) const fn is_open(&self) -> bool {
+        matches!(self.state, State::Open | State::HalfClosed)
+    }
+
+    /// Returns whether keepalive would give up on a silent peer within `time`.
+    pub(super) fn has_keepalive_within(&self, time: Duration) -> bool {
+        let Settings { keepalive_idle, keepalive_interval, keepalive_probes, .. } = self.settings;
+        let probing = self.settings.user_timeout.unwrap_or(keepalive_interval * keepalive_probes);
+        self.settings.has_keepalive && keepalive_idle + probing <= time
     }
 
     /// Returns whether neither the process nor the kernel has any more use for the socket.

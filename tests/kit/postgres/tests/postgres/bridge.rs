@@ -19,7 +19,7 @@ const ROWS: &str = "create table rows (id int primary key); insert into rows val
 const LOCK_1: &str = "select from rows where id = 1 for update";
 const LOCK_2: &str = "select from rows where id = 2 for update";
 
-fn simulate(
+pub(crate) fn simulate(
     schema: impl Into<Schema>,
     main: impl AsyncFn(Process) -> Result + Copy + Sync + 'static,
 ) {
@@ -34,7 +34,7 @@ fn simulate(
     );
 }
 
-async fn connect(parameters: &str) -> Result<Client> {
+pub(crate) async fn connect(parameters: &str) -> Result<Client> {
     let (client, connection) =
         tokio_postgres::connect(&format!("{URL}{parameters}"), NoTls).await?;
     tokio::spawn(connection);
@@ -136,6 +136,56 @@ fn waits_for_locks_time_out_in_simulated_time() {
         assert!(timeout(secs(100), &mut wait).await.is_err());
         holder.batch_execute("commit").await?;
         Ok(timeout(millis(20), wait).await??)
+    });
+}
+
+#[test]
+fn timeout_counts_in_the_batch_that_sets_it() {
+    simulate(ROWS, async |_| {
+        let _holder = begin_with(LOCK_1).await?;
+        for (start, error) in [
+            ("begin; set local lock_timeout = '2s'", SqlState::LOCK_NOT_AVAILABLE),
+            ("set local statement_timeout = '2s'", SqlState::QUERY_CANCELED),
+            ("select set_config('lock_timeout', '2s', true)", SqlState::LOCK_NOT_AVAILABLE),
+            ("set lock_timeout = 5; reset all", SqlState::QUERY_CANCELED),
+        ] {
+            let waiter = connect("?options=-c%20statement_timeout%3D2500").await?;
+            assert_eq!(failure(&waiter, &format!("{start}; {LOCK_1}")).await, (error, 2));
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn invalid_timeout_is_rejected() {
+    simulate("", async |_| {
+        let rejected = failure(&connect("").await?, "set statement_timeout = '5 seconds'").await;
+        assert_eq!(rejected.0, SqlState::INVALID_PARAMETER_VALUE);
+        assert!(connect("?options=-c%20lock_timeout%3D1m").await.is_err());
+        Ok(())
+    });
+}
+
+#[test]
+fn batch_keeps_the_transactions_of_a_real_server() {
+    let schema = "create table t (n int unique deferrable initially deferred)";
+    simulate(schema, async |_| {
+        let client = connect("").await?;
+        for (sql, is_ok, rows) in [
+            ("insert into t values (1); select 1 / 0", false, 0),
+            ("insert into t values (1), (1)", false, 0),
+            ("insert into t values (1); savepoint s", false, 0),
+            ("insert into t values (1); begin; insert into t values (2); rollback", true, 0),
+            ("insert into t values (1); commit; insert into t values (2); select 1 / 0", false, 1),
+            ("lock t; insert into t values (2)", true, 2),
+            ("vacuum t", true, 2),
+        ] {
+            assert_eq!(client.batch_execute(sql).await.is_ok(), is_ok, "{sql}");
+            assert_eq!(client.query("table t", &[]).await?.len(), rows, "{sql}");
+        }
+        // Each statement has a description, a row and a completion, and nothing else arrives.
+        assert_eq!(client.simple_query("select 1; select 2").await?.len(), 6);
+        Ok(())
     });
 }
 
@@ -278,6 +328,8 @@ fn rewriting_keeps_the_meaning_of_statements() {
         let row = client.query_one(sql, &[]).await?;
         assert_eq!(row.get::<_, &str>(0), "it's current_dateé");
         assert!(row.get::<_, SystemTime>("current_timestamp").elapsed()? < millis(20));
+        let row = client.query_one("select 'set lock_timeout = 1', $$current_date$$", &[]).await?;
+        assert_eq!((row.get(0), row.get(1)), ("set lock_timeout = 1", "current_date"));
         Ok(())
     });
 }

@@ -3,6 +3,9 @@
 //! The searches of correct services have `no_false_alarm` in their names.
 
 mod bridge;
+mod locks;
+mod overlap;
+mod published;
 mod server;
 mod services;
 
