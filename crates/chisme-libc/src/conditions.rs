@@ -13,7 +13,8 @@ use std::time::Duration;
 use chisme_test::internal::{Clock, has_simulated_clock, read_clock};
 use libc::{c_int, clockid_t, pthread_cond_t, pthread_mutex_t, timespec};
 
-use super::time::{futex, to_clock, to_duration, to_timespec};
+use super::ffi::{to_duration, to_timespec};
+use super::time::{futex, to_clock};
 
 /// A condition variable does not reveal its clock, but the simulated clocks are decades apart: the
 /// monotonic one shows days, and the wall clock over 50 years.

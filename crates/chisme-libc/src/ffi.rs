@@ -3,9 +3,10 @@
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicPtr, Ordering::Relaxed};
+use std::time::Duration;
 
 use chisme_test::internal::{Escape, Sockets, is_simulated, system_call};
-use libc::{c_int, c_void, sockaddr, socklen_t};
+use libc::{c_int, c_void, sockaddr, socklen_t, time_t, timespec};
 use socket2::SockAddr;
 
 /// A function of the real libc.
@@ -146,4 +147,15 @@ pub(super) unsafe fn write_addr(value: SocketAddr, addr: *mut sockaddr, len: *mu
         copy(bytes(value.as_ptr().cast(), value.len() as usize), addr.cast(), *len as usize);
         *len = value.len();
     }
+}
+
+/// Returns `None` for an invalid time, which the original then rejects.
+pub(super) fn to_duration(time: &timespec) -> Option<Duration> {
+    let nanos = u32::try_from(time.tv_nsec).ok().filter(|nanos| *nanos < 1_000_000_000)?;
+    Some(Duration::new(u64::try_from(time.tv_sec).ok()?, nanos))
+}
+
+pub(super) fn to_timespec(time: Duration) -> timespec {
+    let tv_sec = time_t::try_from(time.as_secs()).unwrap_or(time_t::MAX);
+    timespec { tv_sec, tv_nsec: time.subsec_nanos().into() }
 }

@@ -11,8 +11,7 @@ use chisme_test::internal::{
 };
 use libc::{c_char, c_int, c_uint, c_void, mode_t, off64_t, statx_timestamp, timespec};
 
-use super::ffi::to_c;
-use super::time::{to_duration, to_timespec};
+use super::ffi::{to_c, to_duration, to_timespec};
 
 replace! {
     fn open(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {

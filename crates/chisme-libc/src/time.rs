@@ -9,7 +9,7 @@ use chisme_test::internal::{
 };
 use libc::{c_int, c_long, c_uint, c_void, clockid_t, time_t, timespec, timeval};
 
-use super::ffi::fail;
+use super::ffi::{fail, to_duration, to_timespec};
 
 replace! {
     fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_int {
@@ -169,15 +169,4 @@ pub(super) const fn to_clock(clock: clockid_t) -> Option<Clock> {
         | libc::CLOCK_BOOTTIME => Some(Clock::Monotonic),
         _ => None,
     }
-}
-
-/// Returns `None` for an invalid time, which the original then rejects.
-pub(super) fn to_duration(time: &timespec) -> Option<Duration> {
-    let nanos = u32::try_from(time.tv_nsec).ok().filter(|nanos| *nanos < 1_000_000_000)?;
-    Some(Duration::new(u64::try_from(time.tv_sec).ok()?, nanos))
-}
-
-pub(super) fn to_timespec(time: Duration) -> timespec {
-    let tv_sec = time_t::try_from(time.as_secs()).unwrap_or(time_t::MAX);
-    timespec { tv_sec, tv_nsec: time.subsec_nanos().into() }
 }

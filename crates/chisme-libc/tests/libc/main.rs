@@ -56,8 +56,8 @@ fn expect_repeats<T: Debug + PartialEq + Send + 'static>(
     first
 }
 
-/// Checks a time that is exact apart from the microsecond of each poll, and from tokio rounding each
-/// timer up to a millisecond.
+/// Checks a time that is exact apart from the microsecond of each poll, and from tokio rounding
+/// each timer up to a millisecond.
 #[track_caller]
 fn expect_about(actual: Duration, expected: Duration) {
     let range = expected..expected + Duration::from_millis(5);

@@ -48,7 +48,7 @@ impl Client {
 pub(super) struct Waits(Vec<String>);
 
 impl Waits {
-    /// Returns whether each of these server processes waits for a lock, and none of them in a cycle.
+    /// Returns whether each of these server processes waits for a lock, and none in a cycle.
     pub(super) fn are_blocked(&mut self, pids: &[i32], control: &mut Control) -> io::Result<bool> {
         // A restart loop can queue hundreds of sessions behind one lock. Asking for the blockers of
         // each is slow then, and only a new wait can close a cycle.

@@ -81,7 +81,8 @@ impl Usage {
         rewritten + &sql[copied..]
     }
 
-    /// Rewrites a parameter of a new connection. An invalid timeout stays, so the server rejects it.
+    /// Rewrites a parameter of a new connection. An invalid timeout stays for the server to
+    /// reject.
     pub(super) fn rewrite_parameter(&mut self, name: &str, value: &str) -> (String, String) {
         if name == "options" {
             let options = OPTION.replace_all(value, |found: &Captures<'_>| {
