@@ -97,10 +97,11 @@ async fn set_up(situation: &str, network: &Network) -> (Builder, Option<Cluster>
         "a ready node that does not answer the handshake (wrong cookie or cluster name)" => {
             (node.seed("a"), Some(start(stranger).await))
         }
-        "a node that does not answer, and is itself stuck" => {
+        "a node that does not answer the handshake, and whose greeting says that it is being rejected itself" => {
             (node.seed("a"), Some(start(stranger.seed_source(unresolved)).await))
         }
-        "a silent seed, and another that greets as stuck" => {
+        "one seed that is silent, and another whose greeting says that it is being rejected itself" =>
+        {
             network.host("b");
             network.partition(&["b"], &["z"]);
             (node.seed("a").seed("b"), Some(start(stranger.seed_source(unresolved)).await))
@@ -142,7 +143,7 @@ async fn restarted_node_misses_only_its_peers_unless_it_is_rejected_or_requires_
 async fn readiness_follows_the_table_in_the_book() {
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../crates/chisme-book/src/explanation/guarantees.md"
+        "/../../crates/chisme-book/src/reference/guarantees.md"
     );
     let book = std::fs::read_to_string(path).expect("read the book");
     let (_, table) = book.split_once("| A node that has met no member finds").expect("the table");
@@ -153,7 +154,7 @@ async fn readiness_follows_the_table_in_the_book() {
         for (require_seeds, expected) in [(false, cells[2]), (true, cells[3])] {
             let network = Network::new(1);
             let (builder, _other) = set_up(cells[1], &network).await;
-            // The other node needs a minute until it greets as stuck.
+            // The other node needs a minute until its greeting says that it is being rejected.
             sleep(secs(80)).await;
             let node = start(builder.require_seeds(require_seeds)).await;
             let wait = if expected == "ready" { millis(8_100) } else { secs(200) };

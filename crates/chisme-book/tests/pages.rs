@@ -51,7 +51,7 @@ fn summary_lists_each_page() {
 /// text is the test's name and whose target is its file.
 #[test]
 fn tests_named_by_promises_exist() {
-    for page in ["src/explanation/guarantees.md", "src/explanation/security.md"] {
+    for page in ["src/reference/guarantees.md", "src/explanation/security.md"] {
         let mut count = 0;
         for link in links(Path::new(page)) {
             let Some(name) = &link.code else { continue };

@@ -281,7 +281,9 @@ fn host_that_is_out_resigns_and_votes_without_campaigning() {
     api.send("PUT", "/v1/agent/maintenance?enable=true", "", "");
     command.expect("without campaigning: the host is in maintenance");
     assert!(dir.path().join("clean").exists(), "a switchover is graceful");
-    until("the status says why", || agent.run(&["status"]).stdout.contains("does not campaign"));
+    until("the status says why", || {
+        agent.run(&["status"]).stdout.contains("does not stand for election")
+    });
     assert_eq!(api.get("/ready?candidate=job").status, 200);
     let seen = terms_after(0, &dir).len();
     api.send("PUT", "/v1/agent/maintenance?enable=false", "", "");

@@ -134,6 +134,9 @@ fn node_logs_likely_reason_for_silent_seeds() {
         status.contains("does not accept this node") && !status.contains("secrets"),
         "{status}"
     );
+    let advice = "different cookie or cluster name";
+    assert!(status.lines().next().is_some_and(|first| first.contains(advice)), "{status}");
+    assert_eq!(status.matches(advice).count(), 1, "{status}");
 }
 
 #[test]

@@ -203,7 +203,7 @@ fn records_beyond_the_memory_limit_are_reported() {
     let status = first.run(&["status"]).expect_success();
     assert!(status.contains("--max-record-memory"), "{status}");
     let members = first.run(&["members"]).expect_success();
-    assert!(members.contains("record unknown"), "{members}");
+    assert!(members.contains("services unknown"), "{members}");
     let api = Api::of(first.dir());
     assert_eq!(api.get("/v1/instances/s1").status, 200);
     assert_eq!(api.get("/v1/instances/other").status, 503);

@@ -13,7 +13,7 @@ use chisme_sim::{Results, Sweep, dissect, judge_targets};
 
 use super::scenario_reference::quoted;
 
-const GUARANTEES: &str = include_str!("../../../crates/chisme-book/src/explanation/guarantees.md");
+const GUARANTEES: &str = include_str!("../../../crates/chisme-book/src/reference/guarantees.md");
 
 /// Scenarios that take minutes of CPU time, because they have many nodes, a large grid or long
 /// faults. `.ci/nightly` runs them.

@@ -104,7 +104,7 @@ pub(crate) enum Action {
 pub(crate) enum Role {
     /// This connection has no term. A term from an earlier connection lasts until its deadline.
     Waiting,
-    /// The host is out of service or not ready, so the candidate does not campaign.
+    /// The host is out of service or not ready, so the candidate does not stand for election.
     Witness { reason: String },
     Leading {
         /// The fencing token.

@@ -11,13 +11,13 @@ use crate::api::maintenance;
 pub(crate) fn member_state(member: &Member) -> Cell {
     let name = member.state.as_str();
     if member.is_busy {
-        return Cell::new(format!("{name}, busy"), colour_of(name));
+        return Cell::new(format!("{name}, host responds"), colour_of(name));
     }
     if member.reachability != Reachability::Reachable {
         return Cell::new(format!("{name}, {}", member.reachability), Some(Colour::Yellow));
     }
     if member.state.is_up() && !member.is_record_known {
-        return Cell::new(format!("{name}, record unknown"), Some(Colour::Yellow));
+        return Cell::new(format!("{name}, services unknown"), Some(Colour::Yellow));
     }
     if member.state == MemberState::Alive && maintenance::reason(member).is_some() {
         return Cell::new(name, Some(Colour::Grey));

@@ -98,7 +98,7 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
         if member.is_local {
             node += " (this node)";
         } else if member.is_busy {
-            node += " (suspected, busy)";
+            node += " (suspected, host responds)";
         } else if member.state == MemberState::Suspect {
             node += " (suspected)";
         } else if !member.state.is_up() {
@@ -176,7 +176,7 @@ mod tests {
         assert!(lines[1].starts_with("n1@a (this node)") && lines[1].contains("1h 2m"), "{text}");
         assert!(lines[2].contains("10.0.0.7:4747") && lines[2].contains("down"), "{text}");
         assert!(lines[2].ends_with("1.250 ms") && lines[3].ends_with('-'), "{text}");
-        assert!(lines[3].contains("  suspect, busy  "), "{text}");
+        assert!(lines[3].contains("  suspect, host responds  "), "{text}");
         assert!(
             !text.contains('\x1b')
                 && member_table(&members, Tags::Hidden, now, true).contains('\x1b')
@@ -207,6 +207,6 @@ mod tests {
         assert!(shown.contains("n1@a (suspected)  "), "{shown}");
         std::sync::Arc::make_mut(&mut instance.member).is_busy = true;
         let shown = service_table(&[instance], false);
-        assert!(shown.contains("n1@a (suspected, busy)  "), "{shown}");
+        assert!(shown.contains("n1@a (suspected, host responds)  "), "{shown}");
     }
 }

@@ -88,8 +88,8 @@ impl fmt::Display for ContactResult {
                 "port closed: the port is wrong, no node is running there, or a firewall rejects it",
             ),
             Self::NoGreeting => f.write_str(
-                "no greeting: the host is down or frozen, a firewall or its allow list blocks this \
-                 node, or another program has the port",
+                "no chisme node responds: the host is down or frozen, a firewall or its allow list \
+                 blocks this node, or another program has the port",
             ),
             Self::Ignored(_) => write!(f, "the node there {IGNORES_HANDSHAKE}"),
         }

@@ -142,7 +142,7 @@ impl fmt::Display for Warning {
                 write!(f, "{count} {noun} from {}{}", from.ip(), explain(*reason))
             }
             Self::LifelinesDisabled => f.write_str(
-                "lifelines are disabled, so a pause of this process looks like a dead host, and a crash takes seconds to detect: enable lifelines",
+                "lifelines (idle TCP connections between nodes) are disabled, so a pause of this process looks like a dead host, and a crash takes seconds to detect: enable lifelines",
             ),
             Self::NotListening => f.write_str(
                 "this node cannot listen on its TCP port, so its pauses and crashes look like a dead host: free the port and restart the node",

@@ -209,7 +209,7 @@ impl Participant {
 pub enum QuorumConflict {
     /// Too few participants are up to form a majority of the bound.
     #[error(
-        "a majority needs {majority} participants, but this node sees only {running}: start more, restore the network, or lower a bound that is too high{}",
+        "a majority needs {majority} replicas, but this node sees only {running}: start more, restore the network, or lower the maximum number of replicas if it is too high{}",
         hint_if_alone(*.running)
     )]
     #[non_exhaustive]
@@ -222,7 +222,7 @@ pub enum QuorumConflict {
     /// More participants are up than the bound allows. A crashed participant counts as up until its
     /// failure is detected.
     #[error(
-        "{running} participants are up, but the bound is {bound}: raise the bound, unless one of them has just crashed"
+        "{running} replicas are up, but their maximum number is set to {bound}: raise the maximum, unless one of them has just crashed"
     )]
     #[non_exhaustive]
     Exceeded {
@@ -233,7 +233,7 @@ pub enum QuorumConflict {
     },
     /// The participants were started with different bounds.
     #[error(
-        "the participants have bounds from {smallest} to {largest}{}: use the same bound",
+        "the replicas disagree about their maximum number, with values from {smallest} to {largest}{}: give all of them the same maximum",
         hint_if_modes_differ(*.smallest)
     )]
     #[non_exhaustive]
@@ -245,7 +245,7 @@ pub enum QuorumConflict {
     },
     /// The participants were started with different leases.
     #[error(
-        "the participants have leases from {shortest:?} to {longest:?}: use the same lease. To shorten it, wait {longest:?} between stopping a participant and starting it again"
+        "the replicas have leases from {shortest:?} to {longest:?}: use the same lease. To shorten it, wait {longest:?} between stopping a replica and starting it again"
     )]
     #[non_exhaustive]
     LeasesDiffer {

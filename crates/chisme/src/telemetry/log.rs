@@ -31,7 +31,7 @@ pub(crate) fn event(event: &Event) {
         Event::Updated(m, changes) => updated(m, changes),
         Event::Unreachable(m) => tracing::warn!(
             peer = %m.name, addr = %m.endpoints,
-            "member unreachable: it is up, but this node cannot reach any of its addresses, so its services are left out of answers unless most instances are in doubt"
+            "member unreachable: it is up, but this node cannot reach any of its addresses, so its services are left out of answers unless most instances are suspected or unreachable"
         ),
         Event::Reachable(m) => {
             tracing::info!(peer = %m.name, addr = %m.endpoints, "member reachable again")

@@ -45,7 +45,7 @@ pub enum JobProblem {
     /// Two responsive members announce that they lead. Gossip can show this briefly after a
     /// handover.
     #[error(
-        "{0} and {1} both announce that they lead: if this lasts, check that no more candidates run than the bound allows"
+        "{0} and {1} both announce that they lead: if this lasts, check that no more candidates run than their configured maximum"
     )]
     TwoLeaders(NodeName, NodeName),
     /// The leader's term is ahead of this node's clock by this much, which is over a minute.

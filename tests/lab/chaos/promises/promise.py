@@ -8,7 +8,7 @@ from pathlib import Path
 from chaos.history.index import History
 
 REPOSITORY = Path(__file__).resolve().parents[4]
-GUARANTEES = "crates/chisme-book/src/explanation/guarantees.md"
+GUARANTEES = "crates/chisme-book/src/reference/guarantees.md"
 
 
 @dataclass(frozen=True)

@@ -106,7 +106,7 @@ impl Candidacies {
             }
             let cause = match host {
                 Err(why) if job.candidates.contains(self.cluster.name()) => {
-                    format!("this node does not campaign, because {why}")
+                    format!("this node does not stand for election, because {why}")
                 }
                 _ => "if this lasts longer than a lease, see the logs of its candidates".to_owned(),
             };

@@ -80,7 +80,7 @@ fn unknown_records(snapshot: &Snapshot, report: &StatusReport) -> Option<String>
         members += &format!(" and {further} more");
     }
     let advice = if has_counted(report, "records_over_limit") {
-        "the records of the members have reached --max-record-memory: raise it"
+        "the tags and services of the members have reached --max-record-memory: raise it"
     } else {
         "no member has sent them in time: check for packet loss"
     };

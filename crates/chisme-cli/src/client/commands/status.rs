@@ -33,7 +33,7 @@ fn text(report: &StatusReport, socket: &Path) -> String {
     lines.push(("node", name));
     lines.push(("state", report.health.state.to_string()));
     if let Some(why) = &report.not_ready {
-        lines.push(("not ready", why.clone()));
+        lines.push(("not ready", without_repeated_advice(why, &report.problems)));
     }
     if let Some(reason) = &report.maintenance {
         let reason = if reason.is_empty() { "no reason was given" } else { reason };
@@ -67,7 +67,7 @@ fn text(report: &StatusReport, socket: &Path) -> String {
     for seed in &report.seeds {
         lines.push(("seed", seed_text(seed, report)));
         for finding in describe_contacts(&seed.findings) {
-            lines.push(("seed address", finding));
+            lines.push(("seed address", without_repeated_advice(&finding, &report.problems)));
         }
     }
     for (reason, count) in &report.rejections {
@@ -100,6 +100,16 @@ fn text(report: &StatusReport, socket: &Path) -> String {
         text += &format!("{topic:<12} {}\n", escape_controls(&line));
     }
     text
+}
+
+/// Keeps only the first sentence of a finding if a problem above it has the rest already.
+fn without_repeated_advice(finding: &str, problems: &[String]) -> String {
+    match finding.split_once(". ") {
+        Some((first, advice)) if problems.iter().any(|problem| problem.ends_with(advice)) => {
+            format!("{first} (see the problem above)")
+        }
+        _ => finding.to_owned(),
+    }
 }
 
 fn seed_text(seed: &SeedRow, report: &StatusReport) -> String {

@@ -24,7 +24,7 @@ const IDEMPOTENT_INSERT: &str =
 
 const WRITE: &str = "insert into log (value) values ($1)";
 
-/// The statement of the guide "Leaders and shards".
+/// The statement of the guide "Leader election".
 const FENCE: &str = "update fences set term = $1 where job = 'invoices' and term <= $1";
 
 /// Takes or renews the lease, and writes under it.
