@@ -28,4 +28,5 @@ spec:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: CHISME_COOKIE, valueFrom: { secretKeyRef: { name: chisme, key: cookie } } }
           readinessProbe: { httpGet: { path: /ready, port: 4780 }, periodSeconds: 2 }
+          resources: { requests: { cpu: 100m } }
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }

@@ -69,7 +69,8 @@ spec:
             - { name: http, protocol: TCP, containerPort: 4780 }
           startupProbe: { httpGet: { path: /ready, port: http }, periodSeconds: 1, failureThreshold: 300 }
           livenessProbe: { httpGet: { path: /v1/health, port: http } }
-          resources: { requests: { cpu: 10m, memory: 16Mi }, limits: { memory: 128Mi } }
+          # On a busy node, the CPU request is all that the agent gets. A CPU limit would pause it.
+          resources: { requests: { cpu: 100m, memory: 16Mi }, limits: { memory: 128Mi } }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -87,6 +88,8 @@ spec:
           # A new candidate cannot vote for one lease. Rollouts and node drains must wait for it, or
           # the job loses its majority. The agent answers this probe.
           readinessProbe: { httpGet: { path: "/ready?candidate=invoices", port: 4780 }, periodSeconds: 1 }
+          # `chisme run` shares this request with your program, and needs it to renew the lease.
+          resources: { requests: { cpu: 100m } }
           # Run as the agent's user, because no other user can access its socket.
           securityContext: { runAsUser: 65532, allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           volumeMounts:

@@ -83,7 +83,8 @@ spec:
           # Drain the service on shutdown. The service's own preStop sleep keeps it running while
           # the other nodes learn about the drain.
           lifecycle: { preStop: { exec: { command: [/chisme, services, drain, billing, --until-restart] } } }
-          resources: { requests: { cpu: 10m, memory: 16Mi }, limits: { memory: 128Mi } }
+          # On a busy node, the CPU request is all that the agent gets. A CPU limit would pause it.
+          resources: { requests: { cpu: 100m, memory: 16Mi }, limits: { memory: 128Mi } }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -97,6 +98,7 @@ spec:
           image: registry.example.com/billing
           ports: [{ name: billing, protocol: TCP, containerPort: 9002 }]
           readinessProbe: { httpGet: { path: /healthz, port: billing } }
+          resources: { requests: { cpu: 100m } } # use what your service needs
           lifecycle: { preStop: { sleep: { seconds: 5 } } } # Kubernetes 1.30 or later
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
       volumes:

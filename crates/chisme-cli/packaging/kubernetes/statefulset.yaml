@@ -61,7 +61,8 @@ spec:
             - { name: http, protocol: TCP, containerPort: 4780 }
           readinessProbe: { httpGet: { path: /ready, port: http }, periodSeconds: 2 }
           livenessProbe: { httpGet: { path: /v1/health, port: http } }
-          resources: { requests: { cpu: 10m, memory: 16Mi }, limits: { memory: 128Mi } }
+          # On a busy node, the CPU request is all that the agent gets. A CPU limit would pause it.
+          resources: { requests: { cpu: 100m, memory: 16Mi }, limits: { memory: 128Mi } }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -53,7 +53,8 @@ spec:
             - { name: http, protocol: TCP, containerPort: 4780 }
           startupProbe: { httpGet: { path: /ready, port: http }, periodSeconds: 1, failureThreshold: 300 }
           livenessProbe: { httpGet: { path: /v1/health, port: http } }
-          resources: { requests: { cpu: 10m, memory: 16Mi }, limits: { memory: 128Mi } }
+          # On a busy node, the CPU request is all that the agent gets. A CPU limit would pause it.
+          resources: { requests: { cpu: 100m, memory: 16Mi }, limits: { memory: 128Mi } }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -73,6 +74,7 @@ spec:
             - --ping=true
           ports: [{ name: web, protocol: TCP, containerPort: 8000 }]
           readinessProbe: { httpGet: { path: /ping, port: 8080 }, periodSeconds: 2 }
+          resources: { requests: { cpu: 200m, memory: 64Mi } } # raise these with your traffic
           lifecycle: { preStop: { sleep: { seconds: 5 } } }
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
       volumes:
