@@ -149,17 +149,11 @@ fn report_has_the_notes_of_its_run() {
 fn task_that_waits_for_a_thread_fails_the_run_with_its_name() {
     expect_report("a waits for its own thread `driver`", async || {
         let (sender, mut answers) = mpsc::channel(1);
-        // The thread stays busy until it is no longer needed, so the task is sure to wait for it.
-        let driver = move || {
-            while !sender.is_closed() {
-                _ = sender.try_send(());
-                std::thread::yield_now();
-            }
-        };
-        std::thread::Builder::new().name("driver".to_owned()).spawn(driver)?;
-        for _ in 0..100 {
-            answers.recv().await;
-        }
+        tokio::spawn(async move { answers.recv().await });
+        sleep(secs(1)).await;
+        let driver = std::thread::Builder::new().name("driver".to_owned());
+        // Joining keeps the process from going on before the thread has woken the task.
+        _ = driver.spawn(move || sender.try_send(()))?.join();
         Ok(())
     });
 }
