@@ -114,7 +114,12 @@ fn instance_may_find_its_connection_dead_long_after_the_fault() {
 #[test]
 #[ignore = "slow: long simulations"]
 fn search_finds_the_missing_timeout_and_passes_the_service_that_has_one() {
-    let failure = Search::new(system(Guard::None)).try_run().expect_err("the worker hangs");
+    // The limit saves simulating the 15 minutes after which TCP ends some of the hangs.
+    let unguarded = |sim: &mut Simulation| {
+        system(Guard::None)(sim);
+        sim.recover_within(secs(30));
+    };
+    let failure = Search::new(unguarded).try_run().expect_err("the worker hangs");
     assert!(failure.to_string().starts_with("Silently drop"), "{failure}");
     Search::new(system(Guard::Timeout)).rng_seeds(0..=19).run();
 }
