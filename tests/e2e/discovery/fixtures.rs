@@ -31,6 +31,13 @@ impl AgentFixture {
         spec.runtime_dir(self.path()).args(more).start_ready()
     }
 
+    /// Deletes the runtime directory of a running agent in one step. Deleting it file by file would
+    /// fail if the agent saved its state in between.
+    pub(crate) fn delete_runtime_dir(&self) {
+        let trash = temp_dir();
+        std::fs::rename(self.path(), trash.path().join("deleted")).expect("move the directory");
+    }
+
     /// Returns the agent's services, each formatted as `NAME STATUS [VERSION]`.
     pub(crate) fn services(&self) -> Vec<String> {
         let rows = chisme_json(self.path(), &["services", "--json"]);

@@ -97,7 +97,7 @@ fn agent_stays_reachable_after_logout() {
     let serve = [&["run", "--service", "web:19062", "--"][..], &web("19062")].concat();
     let _program = start(fixture.path(), &serve);
     until("the service runs", || fixture.has(&["web running"]));
-    fs::remove_dir_all(fixture.path()).expect("remove the directory");
+    fixture.delete_runtime_dir();
     agent.expect_log(&["the control socket was deleted"]);
     // Wait longer than the service's 10 s lease, to prove that renewals still reach the agent.
     holds_for("the service is registered", secs(12), || fixture.has(&["web running"]));
@@ -250,7 +250,7 @@ fn deleted_state_file_is_written_again_with_its_checks() {
     let path = fixture.path().join(STATE_FILE);
     fs::remove_file(&path).expect("saved");
     until("the state file is recreated", || path.exists());
-    fs::remove_dir_all(fixture.path()).expect("remove the directory");
+    fixture.delete_runtime_dir();
     until("the state file and its directory are recreated", || path.exists());
     agent.kill();
     let _agent = fixture.start(&[]);
