@@ -47,6 +47,8 @@ fn hung_server_fails_until_it_reacts_even_if_the_agent_restarts() {
     let hang = server.lock();
     let mut agent = fixture.start(SHORT_FREEZE);
     until("the server counts as hung", || fixture.has(&["web failing"]));
+    // An agent that had forgotten the reaction would fail the server too, once its queue is full.
+    agent.expect_log(&["hung: it accepts connections"]);
 
     agent.leave();
     let _agent = fixture.start(SHORT_FREEZE);

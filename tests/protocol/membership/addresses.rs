@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use chisme_proto::Service;
-use chisme_sim::{SimCluster, few_seeds, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, secs};
 
 fn formed(nodes: usize, seed: u64) -> SimCluster {
     let builder = SimCluster::builder().nodes(nodes).rng_seed(seed);
@@ -78,7 +78,10 @@ fn late_datagrams_do_not_bring_back_an_old_address() {
         );
         cluster.run_for(secs(4));
         cluster.begin_fault("change_address = 'n1'");
-        cluster.run_for(secs(20));
-        assert!(are_addresses_current(&cluster), "seed {seed}");
+        cluster.expect_within(secs(20), "the addresses are current", are_addresses_current);
+        for _ in 0..400 {
+            cluster.run_for(millis(50));
+            assert!(are_addresses_current(&cluster), "seed {seed}");
+        }
     }
 }

@@ -229,6 +229,15 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn silence_does_not_count_against_a_server_that_has_never_reacted() {
+        let server = Server::new().await;
+        let mut watch = HangWatch::new(Reaction::Unknown, MAX_SILENCE);
+        assert_eq!(server.check(&mut watch).await, Ok(()));
+        assert!(timeout(2 * PROMPT_REACTION, watch.changed()).await.is_err());
+        assert_eq!(server.check(&mut watch).await, Ok(()));
+    }
+
+    #[tokio::test]
     async fn idle_timeout_is_not_taken_for_a_reaction() {
         let server = Server::new().await;
         let mut watch = HangWatch::new(Reaction::Unknown, MAX_SILENCE);

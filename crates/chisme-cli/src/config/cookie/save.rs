@@ -141,3 +141,37 @@ impl CookieFile {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::{PermissionsExt, chown};
+
+    use super::*;
+
+    /// Replaces a cookie file after `prepare` has changed it, and returns the new file's metadata.
+    fn rotated(prepare: impl FnOnce(&Path)) -> fs::Metadata {
+        let dir = tempfile::tempdir().expect("create a temporary directory");
+        let path = dir.path().join("cookie");
+        fs::write(&path, "the old cookie").expect("write the file");
+        prepare(&path);
+        let new = Cookie::new("the new cookie").expect("a valid cookie");
+        replace(&path, &new, None).expect("replace the file");
+        assert_eq!(fs::read_to_string(&path).expect("read the file"), "the new cookie\n");
+        fs::metadata(&path).expect("the file exists")
+    }
+
+    #[test]
+    fn rotated_cookie_file_keeps_its_mode() {
+        let read_only = PermissionsExt::from_mode(0o440);
+        let file = rotated(|path| fs::set_permissions(path, read_only).expect("set the mode"));
+        assert_eq!(file.mode() & 0o777, 0o440);
+    }
+
+    #[test]
+    #[ignore = "needs root"]
+    fn rotated_cookie_file_keeps_its_owner() {
+        let file = rotated(|path| chown(path, Some(4747), Some(4748)).expect("set the owner"));
+        assert_eq!((file.uid(), file.gid()), (4747, 4748));
+    }
+}

@@ -1,6 +1,9 @@
 //! Tests that the statements of different sessions overlap, as on a real server.
 
+use std::pin::pin;
+
 use chisme_test::Result;
+use futures_util::{FutureExt, TryStreamExt};
 use tokio_postgres::Client;
 
 use crate::bridge::{connect, simulate};
@@ -75,8 +78,12 @@ fn insert_where_not_exists_inserts_twice() {
 #[test]
 fn statement_has_committed_when_its_first_row_arrives() {
     simulate(SCHEMA, async |_| {
-        let (pool, reader) = (sqlx::PgPool::connect(crate::URL).await?, connect("").await?);
-        sqlx::query("insert into claims values (1) returning id").fetch_one(&pool).await?;
+        let (writer, reader) = (connect("").await?, connect("").await?);
+        let insert = "insert into claims values (1) returning id";
+        let mut rows = pin!(writer.query_raw(insert, [0; 0]).await?);
+        rows.try_next().await?.expect("a row");
+        // The end of the answer confirms the commit, so the row must not be ahead of it.
+        assert!(rows.try_next().now_or_never().is_some(), "the row has arrived on its own");
         assert_eq!(reader.simple_query("table claims").await?.len(), 3);
         Ok(())
     });
