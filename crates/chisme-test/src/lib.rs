@@ -1,8 +1,8 @@
 //! Deterministic simulation testing: runs your real service under network partitions, in virtual
 //! time. The same random seed gives the same run.
 //!
-//! Add this crate as a dev-dependency. It has its own version, and its API changes more often than
-//! that of `chisme`.
+//! Add this crate as a dev-dependency. It is experimental and has its own version, so its API may
+//! change in any release.
 //!
 //! Nodes run on simulated hosts. Everything else stays as in production: the same
 //! [`Cluster`](chisme::Cluster), the same code behind it, and the same bytes on the network.

@@ -5,12 +5,12 @@
 # Returns the number of a figure, without its unit.
 figure(name) = real(system(sprintf("sed -n 's/^%s = //p' '%s' | tr -cd '0-9.'", name, ARG1)))
 
-array system_label = ["chisme", "chisme, tuned", "kinship", "kinship, tuned", \
-    "kinship, fast probes", "chitchat", "chitchat, tuned", "Serf", "Serf, tuned", \
-    "Erlang", "Erlang, tuned"]
-array colour = ["#0072b2", "#0072b2", "#cc79a7", "#cc79a7", "#cc79a7", "#009e73", "#009e73", \
-    "#d55e00", "#d55e00", "#555555", "#555555"]
-array shape = [7, 6, 13, 12, 2, 9, 8, 5, 4, 11, 10]
+array system_label = ["chisme", "chisme, tuned", "memberlist", "memberlist, tuned", \
+    "kinship", "kinship, tuned", "kinship, fast probes", "chitchat", "chitchat, tuned", \
+    "Serf", "Serf, tuned", "Erlang", "Erlang, tuned"]
+array colour = ["#0072b2", "#0072b2", "#e69f00", "#e69f00", "#cc79a7", "#cc79a7", "#cc79a7", \
+    "#009e73", "#009e73", "#d55e00", "#d55e00", "#555555", "#555555"]
+array shape = [7, 6, 15, 14, 13, 12, 2, 9, 8, 5, 4, 11, 10]
 
 # Returns the percentage for a figure such as "2 of 9".
 percent(name) = real(system(sprintf("sed -n 's/^%s = //p' '%s' | awk '{print 100 * $1 / $3}'", name, ARG1)))

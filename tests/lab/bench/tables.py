@@ -18,6 +18,7 @@ PAGES = [ROOT / "README.md", ROOT / "crates/chisme-book/src/explanation/benchmar
 # The README has each system with its defaults. The book also has the tuned systems and the agent.
 MAIN_SYSTEMS = {
     "chisme": "chisme",
+    "memberlist": "[memberlist](https://crates.io/crates/memberlist) 0.8 (the Rust crate)",
     "kinship": "[kinship](https://github.com/bytevader/kinship) 0.5",
     "chitchat": "[chitchat](https://github.com/quickwit-oss/chitchat) 0.13",
     "Serf": "[Serf](https://github.com/hashicorp/serf) 0.8.2 (2019)",
@@ -25,6 +26,7 @@ MAIN_SYSTEMS = {
 }
 SYSTEMS = [
     *["chisme", "chisme, tuned"],
+    *["memberlist", "memberlist, tuned"],
     *["kinship", "kinship, tuned", "kinship, fast probes"],
     *["chitchat", "chitchat, tuned"],
     *["Serf", "Serf, tuned"],
@@ -37,6 +39,20 @@ DETECTION_HEADER = (
     " | False downs at 30% loss | 6 s pause reported down | Partition healed | Idle traffic |"
 )
 DETECTION_CELLS = "{kill} | {stop:timeout} | {hang:timeout} | {loss} | {pause} | {heal} | {sent}"
+
+KUBERNETES_CALLERS = {
+    "service": "Service",
+    "retries": "Service, three tries",
+    "pool": "Service, pooled connections",
+    "probe": "Service, readiness probe every second",
+    "tuned": "Service, that probe and a tuned control plane",
+    "agent": "Asking chisme's agent",
+    "traefik": "Traefik with chisme's agent",
+}
+KUBERNETES_CELLS = (
+    "{power_loss} | {cut_off} | {cut_off_from_nodes} | {hang} | {crash} | {rolling_update}"
+    " | {api_outage}"
+)
 
 
 def row(label, cells, title=None):
@@ -61,6 +77,15 @@ def callers(cells):
     deployments = ["rolling restart", "instance added"]
     events = [*deployments, "crash", "dead host", "partition", "SIGSTOP", "deadlock"]
     return [row(f"{event}, {size} instances", cells) for size in [5, 2] for event in events]
+
+
+def kubernetes(cells):
+    return [
+        "| Caller | Node loses power | Node is cut off | Node reaches only the API server"
+        " | Pod hangs | Pod crashes | Rolling update | Nodes lose the API server for 6 s |",
+        "|---|--:|--:|--:|--:|--:|--:|--:|",
+        *[row(caller, cells, title) for caller, title in KUBERNETES_CALLERS.items()],
+    ]
 
 
 def two_digits(number):
@@ -108,10 +133,12 @@ TABLES = {
             for system in SYSTEMS
         ],
     ],
+    "kubernetes": kubernetes(KUBERNETES_CELLS),
+    "kubernetes-worst": kubernetes(KUBERNETES_CELLS.replace("}", ".max}")),
     "node-cost": [
         "| Measurement | Result | Target |",
         "|---|---|---|",
-        "| Idle CPU of the library | {library cpu_ratio} | 1.05, plus 0.05 for noise |",
+        "| Idle CPU of the library, relative to kinship | {library cpu_ratio} | 1.05, plus 0.05 for noise |",
         "| Private memory of the library | {library private} | 1.0 MiB |",
         "| Idle traffic | {idle 128 sent} | 300 B/s |",
         "| Process crash known to all: p50, p99 | {kill 128 p50:two_digits},"
@@ -133,7 +160,7 @@ TABLES = {
         "| One change of a service with 1,000 instances: 1 watcher, 20 watchers"
         " | {queries change.1}, {queries change.20} |",
         "| The same health query again, with no change | {queries same_query} |",
-        "| One heartbeat with a new note: among 10, 300 watched local services"
+        "| One heartbeat with a new note, among 10 or 300 watched local services"
         " | {queries heartbeat.10}, {queries heartbeat.300} |",
         "| An empty `/v1/health/state/critical` among 2,100 instances: again, after a change"
         " | {queries critical}, {queries critical.changed} |",

@@ -75,6 +75,45 @@ traefik_serves() {
     done
 }
 
+# placements APP: prints the number of each pod's node, and the pod's address.
+placements() {
+    kubectl get pods --selector "app=$1" --no-headers --output 'custom-columns=NODE:.spec.nodeName,IP:.status.podIP' |
+        awk '{ sub("node-", ""); print $1, $2 }'
+}
+
+# lease_renewal NODE: prints when the node's kubelet has last renewed its lease.
+lease_renewal() { kube kubectl --namespace kube-node-lease get lease "node-$1" --output 'jsonpath={.spec.renewTime}'; }
+
+# call_for SECONDS NODE CALLER...: runs callers.py on the node.
+call_for() { sleep "$1" | kube on "$2" python3 "$here/callers.py" "${@:3}"; }
+
+# all_succeeded OUTPUT: checks that the output of callers.py has requests, and no failed one.
+all_succeeded() {
+    local failed
+    failed=$(grep -c ' failed$' <<<"$1")
+    echo "$failed of $(wc -l <<<"$1") requests failed"
+    [ -n "$1" ] && [ "$failed" = 0 ]
+}
+
+# start_busy_pod NODE: starts a pod that requests one core, and tries to use every core of the host.
+start_busy_pod() {
+    kubectl apply --filename - >/dev/null <<END || return
+apiVersion: v1
+kind: Pod
+metadata: { name: busy }
+spec:
+  nodeName: node-$1
+  securityContext: { runAsNonRoot: true, seccompProfile: { type: RuntimeDefault } }
+  containers:
+    - name: busy
+      image: busybox:local
+      args: [sh, -c, "for _ in \$(seq $(nproc)); do yes >/dev/null & done; sleep 120"]
+      resources: { requests: { cpu: "1" } }
+      securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
+END
+    kubectl wait pod/busy --for condition=Ready --timeout 60s >/dev/null
+}
+
 # has_rejected_pods APP COUNT: checks that at least COUNT pods report a seed that ignores them.
 has_rejected_pods() { [ "$(answers /ready "$1" | grep -c 'does not accept this node')" -ge "$2" ]; }
 

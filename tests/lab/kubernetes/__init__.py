@@ -1,0 +1,1 @@
+"""The benchmark on a real Kubernetes cluster. See README.md."""
