@@ -1,5 +1,5 @@
-//! A service that embeds the crate memberlist with its LAN profile, and only follows the
-//! membership. Optional flags tune its timers.
+//! A service that embeds the crate memberlist, and only follows the membership. It uses the LAN
+//! profile unless flags choose another or tune its timers.
 
 use std::net::SocketAddr;
 use std::time::Duration;
