@@ -48,6 +48,7 @@ pub(super) struct Spec {
     pub(super) service: Option<Service>,
     /// The requests that the service gets for its keys.
     pub(super) requests: Option<RequestTime>,
+    pub(super) work_starts: WorkStarts,
 }
 
 #[derive(Clone, Copy)]
@@ -66,12 +67,21 @@ impl Spec {
             job: Some(JobApi::Lead),
             service: None,
             requests: None,
+            work_starts: WorkStarts::AtOnce,
         }
     }
 
     pub(super) fn instance(quorum: impl Into<Quorum>) -> Self {
         Self { job: None, service: Some(Service::new("carts", 80)), ..Self::candidate(quorum) }
     }
+}
+
+/// When a process becomes a candidate, or begins to own keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WorkStarts {
+    AtOnce,
+    /// When its node has met another node, so that it knows of the other voters from the start.
+    AfterJoining,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -177,6 +187,9 @@ impl Lab {
 
         let (job, key_tasks, resign) = Default::default();
         let mut process = Process { cluster: cluster.clone(), job, key_tasks, resign };
+        if spec.work_starts == WorkStarts::AfterJoining {
+            cluster.wait_for_members(2, secs(10)).await.expect("another node runs");
+        }
         if let Some(service) = spec.service.clone() {
             let owners = cluster.own_keys(service, spec.quorum).await.expect("valid arguments");
             self.observed().owners.insert(host, owners.clone());

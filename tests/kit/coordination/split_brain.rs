@@ -4,7 +4,7 @@ use chisme::{Cookie, JobProblem, Quorum, QuorumConflict, Service};
 use chisme_sim::{millis, secs};
 use tokio::time::{sleep, timeout};
 
-use super::lab::{End, JobApi, Lab, Spec, expect_at_most, for_seeds, renewal_phase};
+use super::lab::{End, JobApi, Lab, Spec, WorkStarts, expect_at_most, for_seeds, renewal_phase};
 use super::requests::{KEYS, RequestTime};
 use crate::{HOSTS, node};
 
@@ -47,6 +47,23 @@ fn job_and_keys_survive_scaling_from_one_replica_and_back() {
         longest_gap.get()
     });
     expect_at_most("a key without an owner while scaling", &gaps, millis(300));
+}
+
+/// Such a replica needs two votes from the start, and its own vote counts only after a lease.
+#[test]
+fn keys_keep_an_owner_when_the_second_replica_joins_before_it_asks_for_keys() {
+    let gaps = for_seeds(2, async |seed| {
+        let mut lab = Lab::of(seed, 1, &replica()).await;
+        lab.wait_for_majority("a").await;
+        sleep(renewal_phase(seed)).await;
+        let longest_gap = lab.watch_gaps();
+
+        lab.start("b", &Spec { work_starts: WorkStarts::AfterJoining, ..replica() }).await;
+        sleep(secs(10)).await;
+        assert!((0..KEYS).any(|key| lab.owners_of(key) == ["b"]));
+        longest_gap.get()
+    });
+    expect_at_most("a key without an owner while a pair forms", &gaps, millis(200));
 }
 
 #[test]

@@ -72,15 +72,14 @@ fn member_that_moves_while_it_is_down_returns_at_its_new_address() {
 fn late_datagrams_do_not_bring_back_an_old_address() {
     for seed in few_seeds(3, 30) {
         let mut cluster = formed(4, seed);
-        let late = "is = { late_replay = { part = 1.0, after = '8s' }, loss = 0.3 }";
-        cluster.begin_fault(
-            format!("for = '6s'\nlink = {{ from = 'n1', to = 'rest', {late} }}").as_str(),
-        );
-        cluster.run_for(secs(4));
+        // n2 hears of the move from the others, and then gets what n1 has sent before it noticed.
+        let slow_link = "link = { from = 'n1', to = 'n2', is = { latency = '2500ms' } }";
+        cluster.begin_fault(format!("for = '3s'\n{slow_link}").as_str());
+        cluster.run_for(secs(2));
         cluster.begin_fault("change_address = 'n1'");
         cluster.expect_within(secs(20), "the addresses are current", are_addresses_current);
-        for _ in 0..400 {
-            cluster.run_for(millis(50));
+        for _ in 0..1_000 {
+            cluster.run_for(millis(10));
             assert!(are_addresses_current(&cluster), "seed {seed}");
         }
     }

@@ -188,20 +188,24 @@ mod tests {
         }
     }
 
+    async fn expect_change(watch: &mut HangWatch) {
+        timeout(Duration::from_secs(30), watch.changed()).await.expect("the reaction changes");
+    }
+
     #[tokio::test]
     async fn server_that_has_reacted_fails_after_its_silence_until_it_reacts_again() {
         let server = Server::new().await;
         let mut watch = HangWatch::new(Reaction::Reacts, MAX_SILENCE);
         let started = Instant::now();
         assert_eq!(server.check(&mut watch).await, Ok(()));
-        watch.changed().await;
+        expect_change(&mut watch).await;
         assert!(started.elapsed() >= MAX_SILENCE);
         assert!(server.check(&mut watch).await.is_err());
 
         // The server has lost the first connection, and closes the second.
         let _lost = server.accept().await;
         drop(server.accept().await);
-        watch.changed().await;
+        expect_change(&mut watch).await;
         assert_eq!(server.check(&mut watch).await, Ok(()));
     }
 
@@ -213,7 +217,7 @@ mod tests {
             assert!(server.check(&mut watch).await.is_err());
         }
         drop(server.accept().await);
-        watch.changed().await;
+        expect_change(&mut watch).await;
         assert_eq!(watch.reaction(), Reaction::Reacts);
     }
 
@@ -254,7 +258,7 @@ mod tests {
         let mut watch = HangWatch::new(Reaction::Silent, MAX_SILENCE);
         assert!(server.check(&mut watch).await.is_err());
         drop(server);
-        watch.changed().await;
+        expect_change(&mut watch).await;
         assert_eq!(watch.reaction(), Reaction::Unknown);
     }
 }
