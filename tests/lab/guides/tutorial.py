@@ -66,7 +66,11 @@ def statements(page):
 
 def main():
     script = [statement for page in sys.argv[1:] for statement in statements(page)]
-    shell = subprocess.Popen(["bash", "-c", "\n".join([PRELUDE, *script])], start_new_session=True)
+    # A test that times out kills this script. That closes the pipe, and the watchdog ends the shell.
+    watched, _held_open = os.pipe()
+    watchdog = f"( (read -r -u {watched}; kill -KILL 0) & )"
+    commands = "\n".join([watchdog, PRELUDE, *script])
+    shell = subprocess.Popen(["bash", "-c", commands], start_new_session=True, pass_fds=[watched])
     try:
         status = shell.wait()
     finally:
