@@ -60,6 +60,26 @@ fn headless_service_selects_traefik_pods() {
     assert!(selects(&service["selector"], pod));
 }
 
+/// A namespace with a ResourceQuota refuses a pod in which a container lacks one of the requests.
+#[test]
+fn each_container_requests_cpu_and_memory() {
+    for file in ["agents.yaml", "statefulset.yaml", "sidecar.yaml", "leader.yaml", "traefik.yaml"] {
+        for document in yaml(&format!("kubernetes/{file}")) {
+            for container in containers(&document["spec"]["template"]) {
+                let requests = &container["resources"]["requests"];
+                let has_both = requests["cpu"].is_string() && requests["memory"].is_string();
+                assert!(has_both, "{file}: {} requests {requests}", container["name"]);
+            }
+        }
+    }
+}
+
+/// Returns a pod's containers, including its sidecars.
+fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
+    let lists = ["containers", "initContainers"].map(|key| pod["spec"][key].as_array());
+    lists.into_iter().flatten().flatten()
+}
+
 fn selects(selector: &Value, pod: &Value) -> bool {
     let labels = selector.as_object().expect("labels");
     labels.iter().all(|(key, value)| pod["metadata"]["labels"][key] == *value)
@@ -79,9 +99,7 @@ fn expect_agent_to_run(file: &str) {
     let pod = &workload["template"];
     assert!(selects(&service["selector"], pod), "{file}");
     assert!(selects(&workload["selector"]["matchLabels"], pod), "{file}");
-    let containers = ["containers", "initContainers"].map(|key| pod["spec"][key].as_array());
-    let mut containers = containers.into_iter().flatten().flatten();
-    let agent = containers.find(|one| one["image"] == "chisme").expect("an agent");
+    let agent = containers(pod).find(|one| one["image"] == "chisme").expect("an agent");
     let ports = agent["ports"].as_array().expect("ports");
     for port in service["ports"].as_array().expect("ports") {
         let same = |one: &&Value| {

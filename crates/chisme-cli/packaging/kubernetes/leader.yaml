@@ -89,7 +89,7 @@ spec:
           # the job loses its majority. The agent answers this probe.
           readinessProbe: { httpGet: { path: "/ready?candidate=invoices", port: 4780 }, periodSeconds: 1 }
           # `chisme run` shares this request with your program, and needs it to renew the lease.
-          resources: { requests: { cpu: 100m } }
+          resources: { requests: { cpu: 100m, memory: 64Mi } }
           # Run as the agent's user, because no other user can access its socket.
           securityContext: { runAsUser: 65532, allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           volumeMounts:

@@ -98,7 +98,7 @@ spec:
           image: registry.example.com/billing
           ports: [{ name: billing, protocol: TCP, containerPort: 9002 }]
           readinessProbe: { httpGet: { path: /healthz, port: billing } }
-          resources: { requests: { cpu: 100m } } # use what your service needs
+          resources: { requests: { cpu: 100m, memory: 64Mi } } # use what your service needs
           lifecycle: { preStop: { sleep: { seconds: 5 } } } # Kubernetes 1.30 or later
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
       volumes:

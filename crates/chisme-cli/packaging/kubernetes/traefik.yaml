@@ -6,6 +6,8 @@ metadata:
   name: traefik
 spec:
   type: LoadBalancer
+  # Otherwise the other nodes keep forwarding requests to a Traefik pod whose node has died.
+  externalTrafficPolicy: Local
   selector: { app: traefik }
   ports: [{ name: web, port: 80, targetPort: web }]
 ---
@@ -30,6 +32,12 @@ spec:
     spec:
       automountServiceAccountToken: false # Traefik does not need the Kubernetes API
       securityContext: { runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }
+      # Spread the pods, so that one lost node does not take both.
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm: { topologyKey: kubernetes.io/hostname, labelSelector: { matchLabels: { app: traefik } } }
       initContainers:
         - name: chisme
           image: chisme
@@ -70,6 +78,8 @@ spec:
             - --providers.consulcatalog.endpoint.address=127.0.0.1:4780
             - --providers.consulcatalog.exposedbydefault=false
             - --providers.consulcatalog.watch=true
+            # By default, Traefik holds back a change for up to 2 s after the previous one.
+            - --providers.providersthrottleduration=100ms
             - --serverstransport.forwardingtimeouts.dialtimeout=1s
             - --ping=true
           ports: [{ name: web, protocol: TCP, containerPort: 8000 }]
