@@ -21,7 +21,7 @@ MAIN_SYSTEMS = {
     "memberlist": "[memberlist](https://crates.io/crates/memberlist) 0.8 (the Rust crate)",
     "kinship": "[kinship](https://github.com/bytevader/kinship) 0.5",
     "chitchat": "[chitchat](https://github.com/quickwit-oss/chitchat) 0.13",
-    "Serf": "[Serf](https://github.com/hashicorp/serf) 0.8.2 (2019)",
+    "Serf": "[Serf](https://github.com/hashicorp/serf) 0.9.4 (2020)",
     "Erlang": "[Erlang/OTP](https://www.erlang.org/doc/system/distributed.html) 25",
 }
 SYSTEMS = [
