@@ -90,6 +90,28 @@ fn one_broken_link_does_not_cut_a_freeze_short_for_others() {
     }
 }
 
+/// n2 reports every member down. The frozen n1 cannot refute that, and the packet loss hides the
+/// answers of its host from some of the nodes that would check the report.
+#[test]
+fn node_that_hears_nobody_does_not_cut_a_freeze_short_for_others() {
+    for seed in few_seeds(8, 30) {
+        let mut cluster = SimCluster::builder()
+            .nodes(16)
+            .rng_seed(seed)
+            .latency(millis(30), millis(30))
+            .configure(|_, setup| setup.config.detector.busy_timeout = secs(30))
+            .loss(0.2)
+            .formed();
+        cluster.run_for(secs(10));
+        let since = cluster.now();
+        cluster.stall("n2");
+        cluster.freeze("n1");
+        cluster.run_for(secs(20));
+        assert!(cluster.when("n2", "down n1", since).is_some());
+        assert_eq!(cluster.count("down n1", since), 1);
+    }
+}
+
 /// The freezes begin at different points of the probe period.
 #[test]
 #[ignore = "slow: a long simulation"]

@@ -5,7 +5,7 @@
 //!
 //! - *Stopped*: a timer fired far too late. The pause does not count towards any timeout.
 //! - *Deaf*: no datagram arrived for 2.5 probe periods. Suspicion timeouts restart when traffic
-//!   resumes.
+//!   resumes, and a member that has not responded is marked down without a broadcast.
 //! - *Late*: two of the last three answers were slow. Suspicions are extended by that delay, and a
 //!   failed probe triggers no extra probes.
 

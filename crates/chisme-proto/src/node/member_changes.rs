@@ -9,7 +9,7 @@ use crate::membership::{Details, MIN_TOMBSTONE_AGE, StatusChange};
 use crate::path::candidates::Socket;
 use crate::types::{Id, Incarnation, Status};
 use crate::wire::Update;
-use crate::{DownCause, Endpoints, Event, MemberState, Output};
+use crate::{DownCause, DownReason, Endpoints, Event, MemberState, Output};
 
 impl Node {
     /// Applies an update that has passed admission. `reporter` is the member that sent it, or
@@ -40,10 +40,15 @@ impl Node {
         self.apply_update(id, status, Details::default(), Spread::Yes);
     }
 
-    /// Marks a member as down and broadcasts the change.
+    /// Marks a member as down, and broadcasts the change unless this node is probably at fault.
     pub(super) fn declare_down(&mut self, id: Id, incarnation: Incarnation, cause: DownCause) {
+        // A deaf node gets no response from any member, so its report is no evidence. Its peers
+        // would check the report only briefly, and a frozen member could not refute it.
+        let may_be_own_fault =
+            cause.reason == DownReason::NoResponse && self.local.health.is_deaf(self.now);
+        let spread = if may_be_own_fault { Spread::No } else { Spread::Yes };
         let details = Details { cause: Some(cause), ..Details::default() };
-        self.apply_update(id, Status::new(MemberState::Down, incarnation), details, Spread::Yes);
+        self.apply_update(id, Status::new(MemberState::Down, incarnation), details, spread);
     }
 
     /// Applies a status update to the member table, then notifies users and components. Does
