@@ -12,6 +12,19 @@ fn formed(nodes: usize, seed: u64) -> SimCluster {
     cluster
 }
 
+/// Returns 16 nodes with a round trip of 60 ms between them, which may freeze for 30 s.
+fn distant_cluster(seed: u64, loss: f64) -> SimCluster {
+    let mut cluster = SimCluster::builder()
+        .nodes(16)
+        .rng_seed(seed)
+        .latency(millis(30), millis(30))
+        .loss(loss)
+        .configure(|_, setup| setup.config.detector.busy_timeout = secs(30))
+        .formed();
+    cluster.run_for(secs(10));
+    cluster
+}
+
 #[test]
 #[ignore = "slow: a long simulation"]
 fn three_second_freeze_causes_no_down() {
@@ -95,20 +108,34 @@ fn one_broken_link_does_not_cut_a_freeze_short_for_others() {
 #[test]
 fn node_that_hears_nobody_does_not_cut_a_freeze_short_for_others() {
     for seed in few_seeds(8, 30) {
-        let mut cluster = SimCluster::builder()
-            .nodes(16)
-            .rng_seed(seed)
-            .latency(millis(30), millis(30))
-            .configure(|_, setup| setup.config.detector.busy_timeout = secs(30))
-            .loss(0.2)
-            .formed();
-        cluster.run_for(secs(10));
+        let mut cluster = distant_cluster(seed, 0.3);
         let since = cluster.now();
         cluster.stall("n2");
         cluster.freeze("n1");
         cluster.run_for(secs(20));
         assert!(cluster.when("n2", "down n1", since).is_some());
         assert_eq!(cluster.count("down n1", since), 1);
+    }
+}
+
+/// The four nodes hear each other, so they broadcast their reports. The others must probe n1's host
+/// early enough to get its answer before they agree.
+#[test]
+fn one_way_partition_does_not_cut_a_freeze_short_for_the_other_side() {
+    let cut_off = ["n2", "n3", "n4", "n5"];
+    for seed in few_seeds(12, 30) {
+        let mut cluster = distant_cluster(seed, 0.0);
+        let since = cluster.now();
+        let mut others = cluster.running();
+        others.retain(|label| !cut_off.contains(&label.as_str()));
+        let others: Vec<&str> = others.iter().map(String::as_str).collect();
+        cluster.partition_oneway(&others, &cut_off);
+        cluster.freeze("n1");
+        cluster.run_for(secs(15));
+        assert!(cluster.when("n2", "down n1", since).is_some());
+        for label in others {
+            assert_eq!(cluster.when(label, "down n1", since), None, "{label}");
+        }
     }
 }
 

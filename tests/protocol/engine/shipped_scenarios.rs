@@ -48,7 +48,7 @@ const HASHES: [(&str, u64, u64); 6] = [
     ("dns-faults", 1, 0x637c_c54b_7e17_623e),
     ("replay-after-restart", 1, 0xcbe1_d438_ffbe_cf19),
     ("split-half-heal", 2, 0x6a4f_4f7d_85f4_4d7b),
-    ("swizzle-clog", 1, 0x49cc_f6d8_f658_dd78),
+    ("swizzle-clog", 1, 0x6ff0_e60d_a552_379d),
 ];
 
 /// Returns the paths of the scenario files in the subdirectories of `simulations`, keyed by

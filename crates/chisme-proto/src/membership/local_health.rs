@@ -122,6 +122,11 @@ impl LocalHealth {
         if self.is_deaf(now) { Some(self.run_time(now)) } else { self.hears_since }
     }
 
+    /// Returns whether `is_deaf` was true at any time in the last `period` of run time.
+    pub(crate) fn was_deaf_within(&self, period: Duration, now: Instant) -> bool {
+        self.last_deaf(now).is_some_and(|deaf| self.run_time(now) - deaf < period)
+    }
+
     /// Estimates this node's receive lag, as the median of the last three probe response times.
     pub(crate) fn lateness(&self) -> Duration {
         let mut delays = self.delays;
@@ -189,5 +194,7 @@ mod tests {
         assert!(!health.is_deaf(at(2_499)) && health.is_deaf(at(2_500)));
         health.note_datagram(NameHash::default(), at(4_000));
         assert_eq!(health.last_deaf(at(4_999)), Some(health.run_time(at(4_000))));
+        assert!(health.was_deaf_within(Duration::from_secs(1), at(4_999)));
+        assert!(!health.was_deaf_within(Duration::from_secs(1), at(5_000)));
     }
 }

@@ -44,8 +44,9 @@ impl Node {
     pub(super) fn declare_down(&mut self, id: Id, incarnation: Incarnation, cause: DownCause) {
         // A deaf node gets no response from any member, so its report is no evidence. Its peers
         // would check the report only briefly, and a frozen member could not refute it.
-        let may_be_own_fault =
-            cause.reason == DownReason::NoResponse && self.local.health.is_deaf(self.now);
+        let suspicion = self.config.detector.suspicion_timeout;
+        let may_be_own_fault = cause.reason == DownReason::NoResponse
+            && self.local.health.was_deaf_within(suspicion, self.now);
         let spread = if may_be_own_fault { Spread::No } else { Spread::Yes };
         let details = Details { cause: Some(cause), ..Details::default() };
         self.apply_update(id, Status::new(MemberState::Down, incarnation), details, spread);

@@ -130,11 +130,12 @@ pub(super) fn needs_answer(verification: &Verification, cx: &Context<'_>) -> boo
         {
             true
         }
+        State::Confirming(cause) if cause.reason == DownReason::Frozen => false,
+        // An expected report is checked for only one round trip, so the host needs all of it.
+        State::Confirming(_) if verification.was_report_expected(&cx.config.detector) => true,
         // A live member usually answers the first probe, so don't probe its host until that probe
         // has been retransmitted.
-        State::Confirming(cause) => {
-            cause.reason != DownReason::Frozen && verification.probes.sent > 1
-        }
+        State::Confirming(_) => verification.probes.sent > 1,
         // Probe at once: a crashed container soon loses its network, or another process takes the
         // port. See the test `crash_is_detected_although_the_network_disappears`.
         State::Disconnected(Lifeline::Closed) => true,

@@ -300,7 +300,7 @@ impl Verification {
             State::Confirming(cause) if is_early_exit_report(cause, settings) => {
                 self.since + settings.probe_timeout
             }
-            State::Confirming(_) if self.since - self.started >= settings.probe_period => {
+            State::Confirming(_) if self.was_report_expected(settings) => {
                 self.since + answer_time * load
             }
             // This node may have no RTT sample for the member, so allow enough time for a distant
@@ -314,6 +314,12 @@ impl Verification {
             State::Returning => self.since + settings.max_round_trip(),
         };
         Some(deadline)
+    }
+
+    /// Returns whether the member had been in doubt for a probe period when the report that is
+    /// being confirmed arrived.
+    pub(super) fn was_report_expected(&self, settings: &Detector) -> bool {
+        self.since - self.started >= settings.probe_period
     }
 
     fn end_of_freeze(&self, cx: &Context<'_>) -> RunTime {
