@@ -118,6 +118,24 @@ fn node_that_hears_nobody_does_not_cut_a_freeze_short_for_others() {
     }
 }
 
+/// n2 hears again just before its suspicion of n1 expires, but n1's host is silent for a moment.
+#[test]
+fn node_that_has_only_just_begun_to_hear_does_not_cut_a_freeze_short_for_others() {
+    for seed in few_seeds(8, 30) {
+        let mut cluster = distant_cluster(seed, 0.0);
+        let since = cluster.now();
+        cluster.stall("n2");
+        cluster.freeze("n1");
+        cluster.run_for(secs(10));
+        cluster.partition(&["n1"]);
+        cluster.run_for(millis(100));
+        cluster.unstall("n2");
+        cluster.run_for(secs(2));
+        let own_reports = cluster.when("n2", "down n1", since).iter().count();
+        assert_eq!(cluster.count("down n1", since), own_reports);
+    }
+}
+
 /// The four nodes hear each other, so they broadcast their reports. The others must probe n1's host
 /// early enough to get its answer before they agree.
 #[test]
