@@ -121,6 +121,9 @@ mod linux {
     fn lack_of_descriptors_is_not_blamed_on_a_firewall() {
         let loopback = Loopback::new();
         let agent = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
+        // The control server derives its connection limit from the open file limit when it starts,
+        // which is just after the `ready` event. An answer shows that it has done so.
+        agent.status();
         let none = Rlimit { current: Some(3), ..getrlimit(Resource::Nofile) };
         let usual = prlimit(Some(agent.pid()), Resource::Nofile, none).expect("set the limit");
         let _peer = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start();
