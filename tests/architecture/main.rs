@@ -40,10 +40,12 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Returns the name and the root file of each crate in `crates/`.
+/// Returns the name and the root file of each crate in `crates/` and `crates/faults/`.
 fn crates() -> Vec<(String, PathBuf)> {
     let mut crates = Vec::new();
-    for folder in entries(&repository().join("crates")) {
+    let mut folders = entries(&repository().join("crates"));
+    folders.extend(entries(&repository().join("crates/faults")));
+    for folder in folders {
         let roots = [folder.join("src/lib.rs"), folder.join("src/main.rs")];
         if let Some(root) = roots.into_iter().find(|root| root.exists()) {
             let name = folder.file_name().expect("a folder has a name");

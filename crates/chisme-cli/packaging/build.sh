@@ -45,7 +45,7 @@ build_binary() {
 }
 
 generate_notices() {
-    local inputs=("$root"/Cargo.{lock,toml} "$root"/crates/*/Cargo.toml "$here"/{about.toml,notices.hbs,build.sh})
+    local inputs=("$root"/Cargo.{lock,toml} "$root"/crates/chisme*/Cargo.toml "$here"/{about.toml,notices.hbs,build.sh})
     notices=$target/THIRD-PARTY-NOTICES
     # Reuse up-to-date notices, because generating them takes a minute.
     if [ -f "$notices" ] && [ -z "$(find "${inputs[@]}" -newer "$notices")" ]; then return; fi

@@ -76,7 +76,7 @@ async fn main() -> anyhow::Result<()> {
     run(builder.start().await?, store, asked_to_end, |line| println!("{line}")).await
 }
 
-/// Runs the service until `end` completes. `tests/kit` calls this function under simulated
+/// Runs the service until `end` completes. `tests/library` calls this function under simulated
 /// partitions.
 pub(crate) async fn run(
     cluster: Cluster,

@@ -46,7 +46,7 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reports all events until `end` completes. `tests/kit` calls this function on a simulated
+/// Reports all events until `end` completes. `tests/library` calls this function on a simulated
 /// network.
 pub(crate) async fn run(
     cluster: Cluster,

@@ -49,7 +49,7 @@ async fn main() -> anyhow::Result<()> {
     run(cluster, listener, asked_to_end).await
 }
 
-/// Runs the service until `end` completes. `tests/kit` calls this function under simulated
+/// Runs the service until `end` completes. `crates/faults` calls this function under simulated
 /// partitions.
 pub(crate) async fn run(
     cluster: Cluster,

@@ -3,7 +3,7 @@
 //! Each key has an owner, and counts move when ownership changes. Limits are cached on each
 //! instance and invalidated by messages. One instance does the billing.
 //!
-//! `tests/kit/processes/quota.rs` searches for faults that break this file. Only the two
+//! `crates/faults/tests/processes/quota.rs` searches for faults that break this file. Only the two
 //! socket types differ.
 //!
 //! ```text
@@ -30,7 +30,7 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use chisme::{Cluster, Cookie, Owners, Received, Service, Term, shutdown_signal};
 #[cfg(test)]
-use chisme_test::net::{TcpListener, TcpStream};
+use chisme_faults::net::{TcpListener, TcpStream};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 #[cfg(not(test))]
 use tokio::net::{TcpListener, TcpStream};

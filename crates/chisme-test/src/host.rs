@@ -1,8 +1,9 @@
 //! A simulated host: the clock of a tokio runtime, seeded randomness, and a simulated network.
 
+use std::fmt::Debug;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use chisme::internal::platform::{
@@ -18,9 +19,9 @@ use crate::links::clock::HostClock;
 use crate::links::hosts::HostId;
 use crate::links::port;
 use crate::links::state::SharedState;
-use crate::process::Process;
-use crate::world::leases::Holder;
-use crate::world::{EPOCH, lock};
+
+/// The wall-clock time at which every simulation starts, as a Unix timestamp.
+pub const EPOCH: Duration = Duration::from_secs(1_800_000_000);
 
 /// How long a simulated node takes to start. The delay ensures that consecutive nodes have distinct
 /// start times, and lets a dropped node release its port before a successor binds it.
@@ -34,31 +35,42 @@ const START_DELAY: Duration = Duration::from_millis(1);
 #[derive(Clone, Debug)]
 pub struct Host(Arc<dyn Platform>);
 
-impl Host {
-    /// Creates a host on the current runtime. `elapsed` is the time since the simulation started.
-    pub(crate) fn new(
-        state: SharedState,
-        id: HostId,
-        rng_seed: u64,
-        elapsed: Duration,
-        clock_rate: f64,
-    ) -> Self {
-        Self(Arc::new(Simulated::new(state, id, Owner::Network { rng_seed }, elapsed, clock_rate)))
+/// What a host belongs to: a [`Network`](crate::Network), or a process of `chisme-faults`.
+///
+/// The provided methods suit an owner that sends no signals and chooses no faults.
+pub trait Owner: Debug + Send + Sync + 'static {
+    /// Returns the random seed of the host. It is called once, when a node first needs it.
+    fn rng_seed(&self) -> u64;
+
+    /// See [`Platform::shutdown_signal`].
+    fn shutdown_signal(&self) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::pending())
     }
+
+    /// See [`Platform::note_timeout`].
+    fn note_timeout(&self, _timeout: Duration) {}
+
+    /// See [`Platform::note_candidacy`].
+    fn note_candidacy(&self, _subject: Subject, _right: ReadRight) {}
+}
+
+/// Creates a host on the current runtime. `elapsed` is the time since the simulation started.
+pub fn new_host(
+    state: SharedState,
+    id: HostId,
+    owner: impl Owner,
+    elapsed: Duration,
+    clock_rate: f64,
+) -> Host {
+    let clock = HostClock::new(elapsed);
+    let owner = Box::new(owner);
+    Host(Arc::new(Simulated { state, id, clock, clock_rate, owner, rng: Mutex::default() }))
 }
 
 impl From<Host> for Arc<dyn Platform> {
     fn from(host: Host) -> Self {
         host.0
     }
-}
-
-/// Returns the platform for the nodes of the current process, or `None` outside of a simulation.
-pub(crate) fn current() -> Option<Arc<dyn Platform>> {
-    let process = Process::current()?;
-    let state = process.world.network.clone();
-    let (id, elapsed) = (process.id, process.elapsed());
-    Some(Arc::new(Simulated::new(state, id, Owner::Process(process), elapsed, 1.0)))
 }
 
 #[derive(Debug)]
@@ -68,36 +80,9 @@ struct Simulated {
     clock: HostClock,
     /// The rate of this host's monotonic clock relative to simulation time.
     clock_rate: f64,
-    owner: Owner,
-    /// Created on first use, so that only a node takes random numbers from its process.
+    owner: Box<dyn Owner>,
+    /// Created on first use, so that only a node takes random numbers from the owner.
     rng: Mutex<Option<ChaCha8Rng>>,
-}
-
-/// What a host belongs to.
-#[derive(Debug)]
-enum Owner {
-    Network { rng_seed: u64 },
-    Process(Process),
-}
-
-impl Simulated {
-    fn new(
-        state: SharedState,
-        id: HostId,
-        owner: Owner,
-        elapsed: Duration,
-        clock_rate: f64,
-    ) -> Self {
-        Self { state, id, clock: HostClock::new(elapsed), clock_rate, owner, rng: Mutex::default() }
-    }
-
-    fn new_rng(&self) -> ChaCha8Rng {
-        let rng_seed = match &self.owner {
-            Owner::Network { rng_seed } => *rng_seed,
-            Owner::Process(process) => process.rng().random(),
-        };
-        self.id.rng(rng_seed, self.clock.offset)
-    }
 }
 
 impl Platform for Simulated {
@@ -141,7 +126,9 @@ impl Platform for Simulated {
     }
 
     fn random_bytes(&self, node: &str) -> io::Result<[u8; 32]> {
-        let mut key: [u8; 32] = lock(&self.rng).get_or_insert_with(|| self.new_rng()).random();
+        let mut rng = self.rng.lock().unwrap_or_else(PoisonError::into_inner);
+        let rng = rng.get_or_insert_with(|| self.id.rng(self.owner.rng_seed(), self.clock.offset));
+        let mut key: [u8; 32] = rng.random();
         // Mix in the node name, because two `Host` values created for the same host at the same
         // instant can have identical seeds.
         for (index, byte) in node.bytes().enumerate() {
@@ -159,22 +146,15 @@ impl Platform for Simulated {
     }
 
     fn shutdown_signal(&self) -> BoxFuture<'static, ()> {
-        match &self.owner {
-            Owner::Network { .. } => Box::pin(std::future::pending()),
-            Owner::Process(process) => Box::pin(process.shutdown_signal()),
-        }
+        self.owner.shutdown_signal()
     }
 
     fn note_timeout(&self, timeout: Duration) {
-        if let Owner::Process(process) = &self.owner {
-            lock(&process.world.recovery).raise_time_scale(timeout);
-        }
+        self.owner.note_timeout(timeout);
     }
 
     fn note_candidacy(&self, subject: Subject, right: ReadRight) {
-        if let Owner::Process(process) = &self.owner {
-            lock(&process.world.leases).add(Holder { subject, host: self.id }, right);
-        }
+        self.owner.note_candidacy(subject, right);
     }
 }
 

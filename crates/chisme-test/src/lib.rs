@@ -1,5 +1,5 @@
-//! Deterministic simulation testing: runs your real service under network partitions, in virtual
-//! time. The same random seed gives the same run.
+//! Tests code that embeds a chisme node: runs real nodes on a simulated network, in virtual time.
+//! The same random seed gives the same run.
 //!
 //! Add this crate as a dev-dependency. It is experimental and has its own version, so its API may
 //! change in any release.
@@ -7,13 +7,11 @@
 //! Nodes run on simulated hosts. Everything else stays as in production: the same
 //! [`Cluster`](chisme::Cluster), the same code behind it, and the same bytes on the network.
 //!
-//! - Describe the processes of your service in a [`Simulation`]. A [`Search`] then finds the faults
-//!   that break it, and [`replay`] runs faults of your choice. They affect all tasks of a process,
-//!   and its TCP, HTTP and gRPC calls. See the book's tutorial "Find the fault that breaks your
-//!   service".
 //! - To test a function that takes members or instances, build them with [`fixtures`].
 //! - To test what nodes see, use a [`Network`] in `#[tokio::test(start_paused = true)]`.
-//!   Its faults affect only the nodes:
+//!
+//! The faults of a network affect only the nodes. To crash whole processes and cut their TCP
+//! connections, use the crate `chisme-faults`.
 //!
 //! ```
 //! use std::time::Duration;
@@ -49,9 +47,7 @@
 //! [`select::weighted`](chisme::select::weighted). The simulated wall clock starts at 2027-01-15
 //! 08:00 UTC.
 //!
-//! On Linux, `use chisme_libc as _;` extends that to the sockets, clocks and random numbers of
-//! ordinary code in a [`Simulation`]. Without that crate, and with a [`Network`], your own code
-//! must not add nondeterminism:
+//! For a run to repeat, your own code must not add nondeterminism:
 //!
 //! - Use one thread, and [`cookie`] instead of `Cookie::random()`.
 //! - Write `biased;` in `tokio::select!`, which otherwise polls its branches in random order.
@@ -60,61 +56,25 @@
 //! - Name hosts with [`Builder::seed`](chisme::Builder::seed). A seed file is read from the real
 //!   disk, outside simulated time.
 //! - Read the time from `tokio::time::Instant`.
-//!
-//! # Features
-//!
-//! - `http`: axum servers and hyper clients accept the sockets of [`net`].
-//! - `tonic`: so do tonic servers and channels, and `chisme_tonic::channel` uses them by itself.
-//! - `postgres`: `Simulation::postgres` adds a host with a real Postgres. Its clients need Linux.
-
-#![cfg_attr(docsrs, feature(doc_cfg))]
 
 // The modules are listed from the lowest layer to the highest. Each may import only from lower
 // layers, as enforced by `tests/architecture`.
 
 // Layer 1: values, and the network of the nodes.
-mod escape; // what a process may not do, or does outside of the simulation
-mod fault; // what can go wrong, where and when
 pub mod fixtures; // members and snapshots without a node
 mod links; // hosts, datagrams and lifelines
 
-// Layer 2: why a run has failed.
-mod error;
+// Layer 2: the platform on which a node runs.
+mod host;
 
-// Layer 3: the state that the processes of a run share.
-mod world; // time, TCP, leases, recovery and the timeline
-
-// Layer 4: the handle of a process.
-mod process;
-
-// Layer 5: what the user's code sees.
-mod host; // the platform on which a node runs
-pub mod net; // TCP without chisme-libc
-mod simulation; // describes the processes of a service
-
-// Layer 6: what the user's code sees through libc.
-mod kernel;
-
-// Layer 7: the two engines, and the interface for chisme-libc.
+// Layer 3: what tests and chisme-faults use.
 #[doc(hidden)]
 pub mod internal;
-mod network; // only nodes, on the runtime of the test
-#[cfg(all(unix, feature = "postgres"))]
-pub mod postgres; // the bridge to a real Postgres
-mod run; // whole processes, each on its own runtime
-
-// Layer 8: many runs.
-mod search; // draws faults, shrinks them, and reports
+mod network; // adds hosts, and injects faults
 
 use chisme::Cookie;
-pub use error::{Error, Result};
-pub use fault::{Fault, FaultKind};
 pub use host::Host;
 pub use network::Network;
-pub use process::Process;
-pub use search::report::Failure;
-pub use search::{Search, replay};
-pub use simulation::Simulation;
 
 /// Returns a fixed cookie. It is not secret, so use it only in tests.
 pub fn cookie() -> Cookie {

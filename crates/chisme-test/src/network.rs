@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::host::{Host, unknown_seed};
+use crate::host::{Host, Owner, new_host, unknown_seed};
 use crate::links::hosts::HostId;
 use crate::links::state::{LinkFaults, Power, SharedState};
 
@@ -32,6 +32,10 @@ pub struct Network {
 #[derive(Debug)]
 struct SeedCheck(SharedState);
 
+/// The owner of a network's host. It only supplies the host's random seed.
+#[derive(Debug)]
+struct HostSeed(u64);
+
 impl Network {
     /// Creates a network without hosts. `rng_seed` determines all of its randomness.
     pub fn new(rng_seed: u64) -> Self {
@@ -53,8 +57,8 @@ impl Network {
     pub fn host_with_clock_rate(&self, name: &str, clock_rate: f64) -> Host {
         let mut state = self.state.lock();
         let host = state.hosts.add(name);
-        let host_seed = self.rng_seed ^ state.random();
-        Host::new(self.state.clone(), host, host_seed, self.started.elapsed(), clock_rate)
+        let owner = HostSeed(self.rng_seed ^ state.random());
+        new_host(self.state.clone(), host, owner, self.started.elapsed(), clock_rate)
     }
 
     /// Makes a DNS name stand for these hosts, like a headless Service, and adds new ones.
@@ -136,8 +140,8 @@ impl Network {
     /// The nodes stop sending immediately. Their handles show the old view until
     /// [`stopped`](chisme::Cluster::stopped) returns, so await it before you read them.
     ///
-    /// **Your own tasks keep running.** To kill a whole process, use a
-    /// [`Simulation`](crate::Simulation).
+    /// **Your own tasks keep running.** To kill a whole process, use the crate
+    /// `chisme-faults`.
     ///
     /// # Panics
     /// Panics if no node runs on the host.
@@ -191,6 +195,12 @@ impl Network {
         let id = self.state.lock().hosts.find(host);
         let Some(id) = id else { panic!("there is no host {host:?}: add it with Network::host") };
         id
+    }
+}
+
+impl Owner for HostSeed {
+    fn rng_seed(&self) -> u64 {
+        self.0
     }
 }
 

@@ -1,4 +1,4 @@
-//! The hook through which `chisme-test` puts channels on its simulated network.
+//! The hook through which `chisme-faults` puts channels on its simulated network.
 //!
 //! **Anything here may change in any release.** That crate pins this crate's version.
 

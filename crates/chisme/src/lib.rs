@@ -69,7 +69,7 @@
 //! - [`Cluster::readiness`] answers a readiness probe, [`Cluster::state`] says whether the node has
 //!   joined or is isolated, and [`Cluster::diagnostics`] has the details for operators.
 //!
-//! The crate `chisme-test` runs your service under simulated faults.
+//! In tests, the crate `chisme-test` runs your nodes on a simulated network.
 //!
 //! The chisme book (`crates/chisme-book` in the repository) has the tutorial "Embed chisme in a
 //! Rust service". Its page "Guarantees" states what you can rely on, and under which conditions.

@@ -22,7 +22,7 @@ const FIRST_DYNAMIC_PORT: u16 = 49_152;
 
 /// A host's position in the order in which the hosts were added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct HostId(pub(crate) usize);
+pub struct HostId(pub usize);
 
 impl HostId {
     fn first_ip(self) -> Ipv4Addr {
@@ -31,7 +31,7 @@ impl HostId {
     }
 
     /// Returns a generator whose sequence differs for every host and every restart.
-    pub(crate) fn rng(self, rng_seed: u64, elapsed: Duration) -> ChaCha8Rng {
+    pub fn rng(self, rng_seed: u64, elapsed: Duration) -> ChaCha8Rng {
         let mut key = [0; 32];
         key[..8].copy_from_slice(&rng_seed.to_le_bytes());
         key[8..16].copy_from_slice(&elapsed.as_nanos().to_le_bytes()[..8]);
@@ -40,8 +40,9 @@ impl HostId {
     }
 }
 
+/// The hosts of a network, with their addresses and DNS names.
 #[derive(Debug, Default)]
-pub(crate) struct Hosts {
+pub struct Hosts {
     entries: Vec<Entry>,
     /// The DNS records, by normalized name.
     records: BTreeMap<String, Vec<HostId>>,
@@ -67,7 +68,7 @@ impl Entry {
 
 impl Hosts {
     /// Adds the host if it is new.
-    pub(crate) fn add(&mut self, name: &str) -> HostId {
+    pub fn add(&mut self, name: &str) -> HostId {
         if let Some(known) = self.find(name) {
             return known;
         }
@@ -82,7 +83,8 @@ impl Hosts {
         host
     }
 
-    pub(crate) fn find(&self, name: &str) -> Option<HostId> {
+    /// Returns the host with this name.
+    pub fn find(&self, name: &str) -> Option<HostId> {
         self.entries.iter().position(|entry| entry.name == name).map(HostId)
     }
 
@@ -90,17 +92,18 @@ impl Hosts {
         &self.entries[host.0].name
     }
 
-    pub(crate) fn set_dns_name(&mut self, name: &str, hosts: Vec<HostId>) {
+    /// Makes a DNS name stand for these hosts.
+    pub fn set_dns_name(&mut self, name: &str, hosts: Vec<HostId>) {
         self.records.insert(normalize(name), hosts);
     }
 
     /// Returns the hosts behind a DNS name, or `None` if the test has not declared the name.
-    pub(crate) fn behind(&self, name: &str) -> Option<&[HostId]> {
+    pub fn behind(&self, name: &str) -> Option<&[HostId]> {
         self.records.get(&normalize(name)).map(Vec::as_slice)
     }
 
     /// Like [`behind`](Self::behind), but returns addresses, and knows `localhost`.
-    pub(crate) fn resolve(&self, name: &str) -> Option<Vec<IpAddr>> {
+    pub fn resolve(&self, name: &str) -> Option<Vec<IpAddr>> {
         if normalize(name) == "localhost" {
             return Some(vec![Ipv4Addr::LOCALHOST.into()]);
         }
@@ -108,7 +111,7 @@ impl Hosts {
     }
 
     /// Returns the address that the host's name resolves to.
-    pub(crate) fn ip(&self, host: HostId) -> IpAddr {
+    pub fn ip(&self, host: HostId) -> IpAddr {
         let entry = &self.entries[host.0];
         if let Some(taken) = entry.taken.iter().rfind(|ip| !ip.is_loopback()) {
             return *taken;
@@ -118,7 +121,8 @@ impl Hosts {
         if is_taken { entry.spare_ip() } else { automatic }
     }
 
-    pub(crate) fn move_to_new_address(&mut self, host: HostId) {
+    /// Gives the host its next automatic address, and releases its other addresses.
+    pub fn move_to_new_address(&mut self, host: HostId) {
         let entry = &mut self.entries[host.0];
         let mut octets = entry.automatic_ip.octets();
         octets[1] = (octets[1] + 1) % SUBNETS;
@@ -126,7 +130,8 @@ impl Hosts {
         entry.taken.clear();
     }
 
-    pub(crate) fn take_ip(&mut self, host: HostId, ip: IpAddr) {
+    /// Adds an address to the host.
+    pub fn take_ip(&mut self, host: HostId, ip: IpAddr) {
         let taken = &mut self.entries[host.0].taken;
         if !ip.is_unspecified() && !taken.contains(&ip) {
             taken.push(ip);
@@ -134,20 +139,20 @@ impl Hosts {
     }
 
     /// Routes packets for `addr` to the host.
-    pub(crate) fn take(&mut self, host: HostId, addr: SocketAddr) {
+    pub fn take(&mut self, host: HostId, addr: SocketAddr) {
         self.take_ip(host, addr.ip());
         self.entries[host.0].ports.insert(addr.port());
     }
 
     /// Returns an ephemeral port. All hosts draw from one range, because they may share an address.
-    pub(crate) fn dynamic_port(&mut self) -> u16 {
+    pub fn dynamic_port(&mut self) -> u16 {
         self.last_dynamic_port = self.last_dynamic_port.wrapping_add(1).max(FIRST_DYNAMIC_PORT);
         self.last_dynamic_port
     }
 
     /// Returns the host that receives what `sender` sends to `to`. Among several hosts with the
     /// address, prefers one that uses the port, then one that has taken it, then the sender.
-    pub(crate) fn locate(&self, sender: HostId, to: SocketAddr) -> Option<HostId> {
+    pub fn locate(&self, sender: HostId, to: SocketAddr) -> Option<HostId> {
         let is_local = to.ip().is_loopback() || to.ip().is_unspecified();
         let mut best = None;
         for (index, entry) in self.entries.iter().enumerate() {

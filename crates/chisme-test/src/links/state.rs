@@ -18,13 +18,17 @@ use super::hosts::{HostId, Hosts};
 /// The default one-way latency.
 const DEFAULT_LATENCY: Duration = Duration::from_millis(1);
 
+/// A handle to a network. Clones share its state.
 #[derive(Clone, Debug)]
-pub(crate) struct SharedState(Arc<Mutex<State>>);
+pub struct SharedState(Arc<Mutex<State>>);
 
+/// The hosts of a network, what runs on them, and the faults between them.
 #[derive(Debug)]
-pub(crate) struct State {
-    pub(crate) hosts: Hosts,
-    pub(crate) faults: LinkFaults,
+pub struct State {
+    /// The names and addresses of the hosts.
+    pub hosts: Hosts,
+    /// The faults that are in effect.
+    pub faults: LinkFaults,
     /// The seed names that nodes have looked up before the test has declared them.
     pub(crate) missed_seeds: BTreeSet<String>,
     /// Whether the test can still declare names.
@@ -35,15 +39,15 @@ pub(crate) struct State {
 
 /// The faults of the network. A link is a pair of sender and receiver.
 #[derive(Debug, Default)]
-pub(crate) struct LinkFaults {
+pub struct LinkFaults {
     /// The links that drop all packets.
-    pub(crate) cuts: BTreeSet<(HostId, HostId)>,
-    /// Overrides of [`DEFAULT_LATENCY`].
-    pub(crate) latencies: BTreeMap<(HostId, HostId), Duration>,
+    pub cuts: BTreeSet<(HostId, HostId)>,
+    /// Overrides of the default latency.
+    pub latencies: BTreeMap<(HostId, HostId), Duration>,
     /// The fraction of packets that each link drops.
-    pub(crate) loss: f64,
+    pub loss: f64,
     /// Overrides of `loss`.
-    pub(crate) losses: BTreeMap<(HostId, HostId), f64>,
+    pub losses: BTreeMap<(HostId, HostId), f64>,
 }
 
 /// What runs on a host.
@@ -55,10 +59,13 @@ struct Machine {
     lifelines: Vec<Weak<LifelineEnd>>,
 }
 
+/// Whether a host is running.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Power {
+pub enum Power {
+    /// The host answers, even if no process listens.
     #[default]
     On,
+    /// The host is silent.
     Off,
 }
 
@@ -89,7 +96,8 @@ pub(super) enum Destination {
 }
 
 impl SharedState {
-    pub(crate) fn new(rng_seed: u64) -> Self {
+    /// Creates a network without hosts.
+    pub fn new(rng_seed: u64) -> Self {
         Self(Arc::new(Mutex::new(State {
             hosts: Hosts::default(),
             faults: LinkFaults::default(),
@@ -100,18 +108,20 @@ impl SharedState {
         })))
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+    /// Locks the state, even if a test has panicked while it held the lock.
+    pub fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl State {
-    pub(crate) fn random(&mut self) -> u64 {
+    /// Returns the network's next random number.
+    pub fn random(&mut self) -> u64 {
         self.rng.random()
     }
 
     /// Returns a seed name that a node has looked up, and that the test has still not declared.
-    pub(crate) fn unknown_seed(&self) -> Option<String> {
+    pub fn unknown_seed(&self) -> Option<String> {
         self.missed_seeds.iter().find(|name| self.hosts.behind(name).is_none()).cloned()
     }
 
@@ -127,12 +137,13 @@ impl State {
         lifelines.push(Arc::downgrade(end));
     }
 
-    pub(crate) fn set_power(&mut self, host: HostId, power: Power) {
+    /// Turns a host on or off.
+    pub fn set_power(&mut self, host: HostId, power: Power) {
         self.machine(host).power = power;
     }
 
     /// Closes a host's ports and lifelines, and returns the abort handles of its running nodes.
-    pub(crate) fn disconnect_nodes(&mut self, host: HostId) -> Vec<AbortHandle> {
+    pub fn disconnect_nodes(&mut self, host: HostId) -> Vec<AbortHandle> {
         let machine = self.machine(host);
         machine.ports.clear();
         for end in machine.lifelines.drain(..).filter_map(|end| end.upgrade()) {
@@ -172,18 +183,19 @@ impl State {
         }
     }
 
-    pub(crate) fn latency(&self, from: HostId, to: HostId) -> Duration {
+    /// Returns the one-way latency of a link.
+    pub fn latency(&self, from: HostId, to: HostId) -> Duration {
         self.faults.latencies.get(&(from, to)).copied().unwrap_or(DEFAULT_LATENCY)
     }
 
     /// Decides whether a packet reaches the host `to`, taking random loss into account.
-    pub(crate) fn delivers(&mut self, from: HostId, to: HostId) -> bool {
+    pub fn delivers(&mut self, from: HostId, to: HostId) -> bool {
         let loss = self.faults.losses.get(&(from, to)).copied().unwrap_or(self.faults.loss);
         self.connects(from, to) && (from == to || !self.rng.random_bool(loss))
     }
 
     /// Returns whether both hosts are up and no partition blocks this direction.
-    pub(crate) fn connects(&self, from: HostId, to: HostId) -> bool {
+    pub fn connects(&self, from: HostId, to: HostId) -> bool {
         self.is_on(from) && self.is_on(to) && !self.faults.cuts.contains(&(from, to))
     }
 

@@ -5,7 +5,7 @@ use crate::platform;
 /// Waits for a shutdown signal: Ctrl-C, or SIGTERM from systemd, Docker or Kubernetes.
 ///
 /// On Windows, Ctrl-Break, closing the console and a system shutdown count as well. In a
-/// simulated process of `chisme-test`, the signal is the fault `terminate`.
+/// simulated process of `chisme-faults`, the signal is the fault `terminate`.
 ///
 /// Call this once, at the start of `main`, and await the future later. The call installs the
 /// handlers. An earlier signal terminates the process without a graceful leave, or is lost if the

@@ -1,4 +1,4 @@
-//! What the agent, `chisme-tonic`, `chisme-test` and our tests need beyond the public API.
+//! What the agent, `chisme-tonic` and the crates for testing need beyond the public API.
 //!
 //! **Anything here may change in any release.** The crates that use it pin this crate's version.
 

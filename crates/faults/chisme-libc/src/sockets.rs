@@ -1,0 +1,101 @@
+//! Opens, binds and connects sockets.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use chisme_faults::internal::{Escape, Kernel, Options, system_call};
+use libc::{c_int, sockaddr, socklen_t};
+
+use super::ffi::{on_socket, read_addr, to_c, write_addr};
+
+replace! {
+    fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int {
+        system_call(|kernel| open(kernel, domain, kind)).map(to_c)
+    }
+
+    fn bind(socket: c_int, addr: *const sockaddr, len: socklen_t) -> c_int {
+        on_socket(socket, |sockets| {
+            // SAFETY: `addr` has `len` bytes.
+            sockets.bind(socket, unsafe { read_addr(addr, len) }?)?;
+            Ok(0)
+        })
+    }
+
+    fn listen(socket: c_int, backlog: c_int) -> c_int {
+        on_socket(socket, |sockets| sockets.listen(socket).map(|()| 0))
+    }
+
+    fn accept(socket: c_int, addr: *mut sockaddr, len: *mut socklen_t) -> c_int {
+        // SAFETY: Both functions have the same contract.
+        unsafe { accept_with(socket, addr, len, 0) }
+    }
+
+    fn accept4(socket: c_int, addr: *mut sockaddr, len: *mut socklen_t, flags: c_int) -> c_int {
+        // SAFETY: Both functions have the same contract.
+        unsafe { accept_with(socket, addr, len, flags) }
+    }
+
+    fn connect(socket: c_int, addr: *const sockaddr, len: socklen_t) -> c_int {
+        on_socket(socket, |sockets| {
+            // SAFETY: `addr` has `len` bytes.
+            sockets.connect(socket, unsafe { read_addr(addr, len) }?)?;
+            Err(io::Error::from_raw_os_error(libc::EINPROGRESS))
+        })
+    }
+
+    fn shutdown(socket: c_int, how: c_int) -> c_int {
+        on_socket(socket, |sockets| {
+            if how != libc::SHUT_RD {
+                sockets.shut_down_writing(socket)?;
+            }
+            Ok(0)
+        })
+    }
+
+    fn getsockname(socket: c_int, addr: *mut sockaddr, len: *mut socklen_t) -> c_int {
+        on_socket(socket, |sockets| {
+            // SAFETY: `addr` has room for `*len` bytes.
+            unsafe { write_addr(sockets.local_addr(socket)?, addr, len) };
+            Ok(0)
+        })
+    }
+
+    fn getpeername(socket: c_int, addr: *mut sockaddr, len: *mut socklen_t) -> c_int {
+        on_socket(socket, |sockets| {
+            // SAFETY: `addr` has room for `*len` bytes.
+            unsafe { write_addr(sockets.peer_addr(socket)?, addr, len) };
+            Ok(0)
+        })
+    }
+}
+
+fn open(kernel: &Kernel, domain: c_int, kind: c_int) -> io::Result<c_int> {
+    let unspecified: IpAddr = match (domain, kind & !(libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC)) {
+        (libc::AF_INET, libc::SOCK_STREAM) => Ipv4Addr::UNSPECIFIED.into(),
+        (libc::AF_INET6, libc::SOCK_STREAM) => Ipv6Addr::UNSPECIFIED.into(),
+        (libc::AF_INET | libc::AF_INET6, libc::SOCK_DGRAM) => {
+            return Err(kernel.refuse(Escape::Udp));
+        }
+        _ => return Err(kernel.refuse(Escape::OtherSocket)),
+    };
+    let options = Options { is_nonblocking: kind & libc::SOCK_NONBLOCK != 0, ..Options::default() };
+    kernel.sockets()?.socket((unspecified, 0).into(), options)
+}
+
+/// # Safety
+/// As for `accept4`.
+unsafe fn accept_with(
+    socket: c_int,
+    addr: *mut sockaddr,
+    len: *mut socklen_t,
+    flags: c_int,
+) -> Option<c_int> {
+    on_socket(socket, |sockets| {
+        let accepted = sockets.accept(socket)?;
+        let is_nonblocking = flags & libc::SOCK_NONBLOCK != 0;
+        sockets.options(accepted, |options| options.is_nonblocking = is_nonblocking)?;
+        // SAFETY: `addr` is null, or has room for `*len` bytes.
+        unsafe { write_addr(sockets.peer_addr(accepted)?, addr, len) };
+        Ok(accepted)
+    })
+}
