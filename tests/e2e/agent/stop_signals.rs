@@ -1,6 +1,6 @@
 //! Tests stopping an agent with Ctrl-C, a terminal hangup or a closed stdin.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -9,7 +9,8 @@ use crate::harness::terminal::Terminal;
 use crate::harness::{Loopback, Spec, until};
 
 /// Sends SIGINT to an agent twice and returns its exit status. The second signal is sent `pause`
-/// after the agent starts to leave.
+/// after the agent starts to leave. Returns `None` if the machine was so slow that the agent may
+/// have left before the second signal.
 fn interrupt_twice(loopback: &Loopback, pause: Duration) -> Option<i32> {
     let mut one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
     let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
@@ -17,10 +18,14 @@ fn interrupt_twice(loopback: &Loopback, pause: Duration) -> Option<i32> {
     // Freeze the peer to slow down the leave. n1 then waits a full second for the peer's
     // acknowledgement.
     two.freeze();
+    let first_signal = Instant::now();
     one.signal(Signal::INT);
     one.expect_log(&["leaving the cluster"]);
     std::thread::sleep(pause);
     one.signal(Signal::INT);
+    if first_signal.elapsed() >= Duration::from_secs(1) {
+        return None;
+    }
     one.expect_end()
 }
 

@@ -29,16 +29,22 @@ fn pair_with_web() -> Pair {
     pair
 }
 
+/// The test retries if the machine is so slow that the instance may have gone rightly.
 #[test]
 fn only_instance_is_still_offered_after_its_agent_has_left_or_crashed() {
     for (stop, event) in [(Agent::leave as fn(&mut Agent), "left"), (Agent::kill, "down")] {
-        let mut pair = pair_with_web();
-        let [host, caller] = &mut pair.agents;
-        let stopped = Instant::now();
-        stop(host);
-        caller.expect(event, &host.name);
-        let offered = passing(caller, "web");
-        assert!(offered == 1 || stopped.elapsed() > secs(5), "gone after {event}");
+        until(&format!("the instance is seen after {event}"), || {
+            let mut pair = pair_with_web();
+            let [host, caller] = &mut pair.agents;
+            let stopped = Instant::now();
+            stop(host);
+            caller.expect(event, &host.name);
+            if passing(caller, "web") == 1 {
+                return true;
+            }
+            assert!(stopped.elapsed() > secs(5), "gone too soon after {event}");
+            false
+        });
     }
 }
 

@@ -4,10 +4,11 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::fixtures::{AgentFixture, put};
 use crate::harness::candidate::Candidate;
+use crate::harness::wait::until_some;
 use crate::harness::{Agent, holds_for, secs, until};
 
 const SHORT_FREEZE: &[&str] = &["--down-after", "500ms", "--max-freeze", "500ms"];
@@ -68,9 +69,31 @@ fn server_that_has_never_reacted_passes_and_the_status_says_so() {
     assert!(status.contains("the port check of web cannot detect a hang"), "{status}");
 }
 
+/// Renews a term until the check of `web` fails, and checks that this does not end the term.
+/// Returns false if the term has ended for another reason, which can happen on a slow machine.
+fn leads_until_check_fails(
+    fixture: &AgentFixture,
+    leader: &mut Candidate,
+    term: &Value,
+    mut provoke: impl FnMut(),
+) -> bool {
+    let last_role = until_some("the check fails", || {
+        provoke();
+        let has_failed = fixture.has(&["web failing"]);
+        let role = leader.send(&json!({ "action": "renew", "term": term }));
+        assert!(!role.to_string().contains("health check"), "{role}");
+        has_failed.then_some(role)
+    });
+    last_role["role"] == "leading"
+}
+
 #[test]
 #[ignore = "slow: waits for real timeouts"]
 fn silence_does_not_end_a_leaders_term() {
+    until("a term outlasts a hang", term_outlasts_silence);
+}
+
+fn term_outlasts_silence() -> bool {
     let fixture = AgentFixture::new();
     let agent = fixture.start(SHORT_FREEZE);
     let server = serve(&fixture, &agent);
@@ -78,18 +101,16 @@ fn silence_does_not_end_a_leaders_term() {
     let mut leader = Candidate::connect(&agent, &request).expect("the agent accepts the candidate");
     let term = leader.elected()["term"].clone();
     let _hang = server.lock();
-    until("the server counts as hung", || {
-        let is_hung = fixture.has(&["web failing"]);
-        // A slow machine may lose the term for another reason.
-        let role = leader.send(&json!({ "action": "renew", "term": term }));
-        assert!(!role.to_string().contains("health check"), "{role}");
-        is_hung
-    });
+    leads_until_check_fails(&fixture, &mut leader, &term, || {})
 }
 
 #[test]
 #[ignore = "slow: waits for real timeouts"]
 fn full_queue_does_not_end_a_leaders_term() {
+    until("a term outlasts a full queue", term_outlasts_full_queue);
+}
+
+fn term_outlasts_full_queue() -> bool {
     let fixture = AgentFixture::new();
     let agent = fixture.start(&[]);
     let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
@@ -103,11 +124,7 @@ fn full_queue_does_not_end_a_leaders_term() {
     let request = json!({ "max_candidates": 1, "service": "web" });
     let mut leader = Candidate::connect(&agent, &request).expect("the agent accepts the candidate");
     let term = leader.elected()["term"].clone();
-    until("the queue is full", || {
+    leads_until_check_fails(&fixture, &mut leader, &term, || {
         _ = TcpStream::connect_timeout(&addr, Duration::from_millis(100));
-        let is_full = fixture.has(&["web failing"]);
-        let role = leader.send(&json!({ "action": "renew", "term": term }));
-        assert!(!role.to_string().contains("health check"), "{role}");
-        is_full
-    });
+    })
 }

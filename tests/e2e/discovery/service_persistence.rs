@@ -112,8 +112,15 @@ fn with_ttl(name: &str, status: &str) -> Value {
     json!({ "Name": name, "Port": 80, "Check": { "TTL": "1h", "Status": status } })
 }
 
+/// The test retries, because on a slow machine the agent may exit before it has refused each write.
 #[test]
 fn leaving_agent_refuses_writes_and_keeps_its_services() {
+    until("a leaving agent refuses all three writes", || refusals_during_a_leave() == 3);
+}
+
+/// Sends three writes to an agent that is leaving, and checks that none has an effect. Returns how
+/// many of them the agent has refused before it exited.
+fn refusals_during_a_leave() -> usize {
     let fixture = AgentFixture::new();
     let mut agent = fixture.start(&[]);
     let api = Api::of(fixture.path());
@@ -128,19 +135,19 @@ fn leaving_agent_refuses_writes_and_keeps_its_services() {
         let answer = api.try_send("PUT", "/v1/agent/check/pass/service:web", "", "");
         answer.map_or(Some(None), |answer| (answer.status != 200).then_some(Some(answer)))
     });
-    // On a slow machine, the agent may exit before the test sees a refusal.
-    if let Some(refusal) = refusal {
-        assert!(refusal.status == 503 && refusal.body.contains("leaving"), "{refusal:?}");
-    }
+    let mut refusals = Vec::from_iter(refusal);
     for (method, path) in [("PUT", "/v1/tags"), ("DELETE", "/v1/services/web")] {
-        let answer = api.try_send(method, path, "", "{}");
-        assert!(answer.as_ref().is_none_or(|answer| answer.status == 503), "{answer:?}");
+        refusals.extend(api.try_send(method, path, "", "{}"));
+    }
+    for refusal in &refusals {
+        assert!(refusal.status == 503 && refusal.body.contains("leaving"), "{refusal:?}");
     }
     assert_eq!(agent.expect_end(), Some(0));
 
     let agent = fixture.start(&[]);
     assert_eq!(fixture.services(), ["web running"]);
     assert_eq!(agent.run(&["tags", "list"]).expect_success(), "zone=a\n");
+    refusals.len()
 }
 
 #[test]

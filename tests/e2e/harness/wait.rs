@@ -49,9 +49,13 @@ pub(crate) fn until_some<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> 
 #[track_caller]
 pub(crate) fn holds_for(what: &str, span: Duration, mut invariant: impl FnMut() -> bool) {
     let end = Instant::now() + span;
-    while Instant::now() < end {
+    loop {
         let started = Instant::now();
         assert!(invariant(), "it should hold that {what}");
+        // The last check begins after the span, so that a slow machine cannot skip its end.
+        if started >= end {
+            return;
+        }
         sleep_after_poll(started);
     }
 }

@@ -194,23 +194,19 @@ fn key_changes_wait_for_a_member_that_is_restarting() {
     rotating.spec(3).start_ready().expect_view(&["n1@chisme.test", "n2@chisme.test"]);
 }
 
+/// The unit test `member_that_left_long_ago_is_not_expected` checks the exact end of the minute.
 #[test]
 #[ignore = "slow: waits for real timeouts"]
 fn member_that_has_left_blocks_key_changes_for_one_minute() {
     let mut rotating = RotatingAgents::start();
-    let before_the_leave = Instant::now();
     rotating.agents[2].leave();
     let first = &rotating.agents[0];
     first.expect_view(&["n2@chisme.test"]);
     let after_the_leave = Instant::now();
     let keep = rotating.file(1);
 
-    // A slow machine may miss the end of the minute, and then the command may succeed.
-    thread::sleep(Duration::from_secs(58).saturating_sub(before_the_leave.elapsed()));
     let early = first.run(&revoke_others(&keep));
-    if before_the_leave.elapsed() < Duration::from_secs(60) {
-        assert!(early.status == Some(1) && early.stderr.contains("restarting: n3"), "{early}");
-    }
+    assert!(early.status == Some(1) && early.stderr.contains("restarting: n3"), "{early}");
     // The command reads the agent's clock in whole seconds.
     thread::sleep(Duration::from_secs(61).saturating_sub(after_the_leave.elapsed()));
     first.run(&revoke_others(&keep)).expect_success();

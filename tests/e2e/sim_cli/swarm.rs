@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::fixtures::{SPLIT, ScenarioDir};
 use crate::chisme_sim;
 use crate::harness::run::{Run, clean};
+use crate::harness::wait::until;
 
 #[test]
 fn swarm_scenario_can_be_run_and_replayed() {
@@ -22,8 +23,7 @@ fn swarm_scenario_can_be_run_and_replayed() {
     assert!(runs.len() == 6 && drawn.len() > 3, "each seed draws other faults: {drawn:?}");
     let replay = dir.sim(&["replay", "split", "--seed", "3"]).expect_success();
     assert!(replay.contains(&format!("hash {}", runs[2]["hash"].as_str().expect("a string"))));
-    let swarm = dir.sim(&["swarm", "split", "--for", "500ms"]).expect_success();
-    assert!(swarm.ends_with(" scenarios, 0 failed\n"), "{swarm}");
+    expect_swarm_passes(|| dir.sim(&["swarm", "split", "--for", "500ms"]));
     let both = ScenarioDir::with(&format!("{SWARM}[nodes]\ncount = 5\n"));
     both.sim(&["run", "split"]).expect_refused(&["nodes", "[swarm]"]);
     ScenarioDir::with(SPLIT).sim(&["swarm", "split"]).expect_refused(&["\"split\"", "[swarm]"]);
@@ -31,10 +31,20 @@ fn swarm_scenario_can_be_run_and_replayed() {
 
 #[test]
 fn swarm_passes_until_time_limit() {
-    let mut command = Command::new(chisme_sim());
-    let run = Run::of(clean(&mut command).args(["swarm", "--for", "2s"]));
-    let text = run.expect_success();
-    assert!(text.ends_with(" scenarios, 0 failed\n") && !text.starts_with("0 "), "{text}");
+    expect_swarm_passes(|| {
+        let mut command = Command::new(chisme_sim());
+        Run::of(clean(&mut command).args(["swarm", "--for", "2s"]))
+    });
+}
+
+/// Retries if the machine is so slow that the time limit has passed before the first scenario.
+#[track_caller]
+fn expect_swarm_passes(swarm: impl Fn() -> Run) {
+    until("the swarm has run a scenario", || {
+        let text = swarm().expect_success();
+        assert!(text.ends_with(" scenarios, 0 failed\n"), "{text}");
+        !text.starts_with("0 ")
+    });
 }
 
 #[cfg(unix)]

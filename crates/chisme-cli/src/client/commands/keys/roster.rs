@@ -22,8 +22,8 @@ pub(super) const MISSING_ADVICE: &str = "bring them back and retry. If down memb
 
 /// Tracks the expected members during one command.
 pub(super) struct Roster {
-    /// Members that left before this time are not expected back.
-    left_after: SystemTime,
+    /// When the command started, by the agent's clock.
+    started: SystemTime,
     /// The expected members, accumulated over the whole command because the agent loses its member
     /// list if it restarts.
     expected: BTreeSet<String>,
@@ -40,7 +40,7 @@ impl Roster {
     pub(super) async fn read(client: &Client, without_missing: bool) -> anyhow::Result<Self> {
         let status = client.status().await?;
         let mut roster = Self {
-            left_after: agent_time(client, status.uptime_s).await? - RESTART_TIME,
+            started: agent_time(client, status.uptime_s).await?,
             expected: BTreeSet::new(),
             skipped: BTreeSet::new(),
         };
@@ -118,7 +118,7 @@ impl Roster {
         if member.state != MemberState::Left {
             return true;
         }
-        !member.is_forgotten && member.since >= self.left_after
+        !member.is_forgotten && member.since >= self.started - RESTART_TIME
     }
 }
 
@@ -130,8 +130,8 @@ mod tests {
 
     #[test]
     fn member_that_left_long_ago_is_not_expected() {
-        let left_after = SystemTime::UNIX_EPOCH + Duration::from_secs(5);
-        let roster = Roster { left_after, expected: BTreeSet::new(), skipped: BTreeSet::new() };
+        let started = SystemTime::UNIX_EPOCH + Duration::from_secs(65);
+        let roster = Roster { started, expected: BTreeSet::new(), skipped: BTreeSet::new() };
         for (state, since_millis, is_expected) in [
             (MemberState::Left, 4_000, false),
             (MemberState::Left, 6_000, true),
