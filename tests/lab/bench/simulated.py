@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the simulator and writes its figures as `NAME = VALUE` lines.
 
-    simulated.py scenarios JOB NAME...     checks the scenarios, and updates snapshots/JOB.txt
+    simulated.py scenarios NAME...         checks the scenarios, and updates scenarios.txt
     simulated.py capacity FILE MEMBERS...  writes the cost per member at these sizes to FILE
 
 For 1,000 members or more, `capacity` also runs the `crowd` benchmark, which needs root. Measuring
@@ -23,6 +23,8 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
+# Each line begins with the name of its scenario.
+SNAPSHOT = Path("tests/lab/bench/scenarios.txt")
 
 # Clusters of this size or more take minutes to simulate, so their figures come from a single run.
 LARGE = 1000
@@ -68,14 +70,15 @@ def as_lines(figures):
     return [f"{name} = {value}\n" for name, value in sorted(named.items())]
 
 
-def update_snapshot(job, figures):
-    """Rewrites a job's snapshot, and prints the figures that have changed."""
-    file = Path(f"tests/lab/bench/snapshots/{job}.txt")
-    before = file.read_text().splitlines(keepends=True) if file.exists() else []
-    after = as_lines(figures)
-    file.write_text("".join(after))
-    changes = difflib.unified_diff(before, after, str(file), str(file), n=0)
-    print("".join(changes) or f"{file} is unchanged")
+def update_snapshot(scenario, figures):
+    """Replaces a scenario's lines in the snapshot, and prints those that have changed."""
+    others = {file.stem for file in Path("simulations").glob("*/*.toml")} - {scenario}
+    before = SNAPSHOT.read_text().splitlines(keepends=True)
+    kept = [line for line in before if line.split()[0] in others]
+    after = sorted(kept + as_lines(figures))
+    SNAPSHOT.write_text("".join(after))
+    changes = difflib.unified_diff(before, after, str(SNAPSHOT), str(SNAPSHOT), n=0)
+    print("".join(changes), end="", flush=True)
 
 
 def settings(*assignments):
@@ -97,17 +100,15 @@ def show_limit(line, got):
     return show(got, 0 if got is None or got.is_integer() else 2, line["unit"])
 
 
-def scenarios(simulator, job, *names):
-    figures = {}
+def scenarios(simulator, *names):
     for name in names:
         result = simulator.run(name, name)
-        figures |= overview(name, result)
-        figures |= limits(name, result)
+        figures = overview(name, result) | limits(name, result)
         if name in TABLES:
-            figures |= TABLES[name](result)
+            figures |= {f"{name} {what}": value for what, value in TABLES[name](result).items()}
+        update_snapshot(name, figures)
         for miss in no_longer_missed(name, result):
             simulator.problems.append(f"{name}: {miss} is no longer missed: remove it from known_misses")
-    update_snapshot(job, figures)
 
 
 def overview(name, result):
@@ -195,7 +196,7 @@ def freezes_with_downs(result):
     for point in result["points"]:
         runs = [run for run in result["runs"] if run["point"] == point["point"]]
         count = sum(run["downs"] > 0 for run in runs)
-        figures[f"down-after-freeze {show_point(point['point'])} runs_with_downs"] = f"{count} of {len(runs)}"
+        figures[f"{show_point(point['point'])} runs_with_downs"] = f"{count} of {len(runs)}"
     return figures
 
 
