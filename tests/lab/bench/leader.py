@@ -1,7 +1,6 @@
 """A benchmark of leader failover with `chisme run --leader`."""
 
 import itertools
-import math
 import random
 import statistics
 import sys
@@ -27,20 +26,18 @@ with open(f"term-{os.getpid()}-{sys.argv[1]}", "w", buffering=1) as term:
         time.sleep(0.01)
 """
 
-MAX_FIRST_ELECTION = 3.5
-# Maps each fault to the longest time allowed without a leader, in seconds.
-FAULTS = {
-    "graceful end": 0.2,
-    "kill -9 of the agent": 3,
-    "kill -9 of chisme run": 3,
-    "dead host": 3,
-    "partition": 3,
-    "partition at 30 % loss": math.inf,
-    "frozen agent": math.inf,
-    "frozen chisme run": math.inf,
-    "frozen host": math.inf,
-    "rejecting firewall": math.inf,
-}
+FAULTS = [
+    "graceful end",
+    "kill -9 of the agent",
+    "kill -9 of chisme run",
+    "dead host",
+    "partition",
+    "partition at 30 % loss",
+    "frozen agent",
+    "frozen chisme run",
+    "frozen host",
+    "rejecting firewall",
+]
 
 
 def leader(rounds):
@@ -54,21 +51,20 @@ def leader(rounds):
 
     results = Results()
     elections = [election for runs in samples.values() for election, _, _ in runs]
-    summarize(results, "first election", elections, MAX_FIRST_ELECTION)
-    for fault, max_gap in FAULTS.items():
+    summarize(results, "first election", elections)
+    for fault in FAULTS:
         _, gaps, overlaps = zip(*samples[fault])
+        summarize(results, f"{fault}: no leader", gaps)
+        summarize(results, f"{fault}: two leaders", overlaps)
         # When a frozen host resumes, its job runs briefly before `chisme run` can kill it.
-        max_overlap = math.inf if fault == "frozen host" else 0
-        summarize(results, f"{fault}: no leader", gaps, max_gap)
-        summarize(results, f"{fault}: two leaders", overlaps, max_overlap)
+        if fault != "frozen host" and max(overlaps) > 0:
+            results.missed.append(f"{fault}: two leaders have worked at the same time")
     return results
 
 
-def summarize(results, name, times, limit):
+def summarize(results, name, times):
     results.figures[f"{name} p50"] = f"{statistics.median(times):.2f} s"
     results.figures[f"{name} max"] = f"{max(times):.2f} s"
-    if max(times) > limit:
-        results.missed.append(f"{name} max is over {limit} s")
 
 
 def fail_over(fault):

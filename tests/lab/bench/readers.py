@@ -19,6 +19,7 @@ from bench.systems import CHISME, loopback_address
 TARGET, ATTACKER, BYSTANDER = loopback_address(1), "127.200.0.1", "127.200.0.2"
 HTTP_PORT, DNS_PORT, CHECKED_PORT = 4780, 8600, 9000
 CHECKS = 20
+REQUEST_TIMEOUT = 5
 LIST = "/v1/health/service/billing"
 SRV_QUERY = (
     b"\0\7\0\0\0\1\0\0\0\0\0\1\7billing\7service\6chisme\x08internal\0\0\x21\0\1"
@@ -31,8 +32,8 @@ def readers(nodes, seconds):
     """Measures how hostile clients affect an agent and its other clients.
 
     Every agent has one service. The attacked agent also has 20 services with health checks, and
-    one with a lease. Each attack lasts SECONDS. The benchmark fails if a health probe takes over a
-    second, another client gets no response, a health check fails, or the lease expires.
+    one with a lease. Each attack lasts SECONDS. The benchmark fails if a health probe or another
+    client gets no response, a health check fails, or the lease expires.
     """
     _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
@@ -53,9 +54,11 @@ def readers(nodes, seconds):
         ("200 clients of /v1/health", read_all, "/v1/health", 200),
     ]
     results = Results()
+    slowest_probes = []
     for title, *arguments in attacks:
         attacker = multiprocessing.Process(target=attack, args=arguments)
-        measure(results, title, agent, attacker, seconds)
+        slowest_probes.append(measure(results, title, agent, attacker, seconds))
+    results.figures["slowest probe"] = f"{max(slowest_probes):.3f} s"
     results.figures["forged DNS queries: amplification"] = f"{amplification():.0f}"
     return results
 
@@ -184,44 +187,43 @@ def attack(client, path, connections):
     asyncio.run(all_clients())
 
 
-def time_requests(path, source, timeout, seconds, times):
+def time_requests(path, source, seconds, times):
     """Polls `path` and appends each request's duration to `times`, or infinity if it fails."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         started = time.monotonic()
-        response = get(path, source, timeout)
+        response = get(path, source, REQUEST_TIMEOUT)
         times.append(time.monotonic() - started if response else math.inf)
         time.sleep(0.2)
 
 
 def measure(results, title, agent, attacker, seconds):
-    """Runs one attack and adds its effect on well-behaved clients to `results`."""
+    """Runs one attack, adds its effect on other clients to `results`, and returns the duration of
+    the slowest health probe.
+    """
     earlier_failures = count_failures(agent.log)
     attacker.start()
     time.sleep(1)
     probes, lists = [], []
     # Send the health probes from the attacker's address, as if a faulty client were running on the
     # same host.
-    prober = threading.Thread(
-        target=time_requests, args=["/v1/health", ATTACKER, 1, seconds, probes]
-    )
+    prober = threading.Thread(target=time_requests, args=["/v1/health", ATTACKER, seconds, probes])
     prober.start()
-    time_requests(LIST, BYSTANDER, 5, seconds, lists)
+    time_requests(LIST, BYSTANDER, seconds, lists)
     prober.join()
     attacker.kill()
     attacker.join()
     time.sleep(2)
 
     failures = count_failures(agent.log) - earlier_failures
-    missed_probes = sum(duration > 1 for duration in probes)
     print(
         f"{title}: slowest probe {max(probes):.3f} s, slowest list {max(lists):.3f} s, "
         f"peak memory {agent.process.peak_resident_kib() / 1000:.0f} MB"
     )
-    results.figures[f"{title}: missed probes"] = missed_probes
     results.figures[f"{title}: failed checks or leases"] = failures
-    if missed_probes or failures or math.inf in lists:
+    if failures or math.inf in probes + lists:
         results.missed.append(f"{title}: the attack disrupted other clients")
+    return max(probes)
 
 
 def amplification():

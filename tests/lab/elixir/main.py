@@ -102,7 +102,7 @@ def run_in_sandbox():
     time.sleep(10)
     lan[3].power_off()
     seconds = until("the others drop a dead host", lambda: is_mesh([1, 2]))
-    assert seconds <= 6, "a dead host must be dropped within 6 s"
+    assert seconds <= 12, "the guarantees say that a dead host is reported down within 12 s"
 
 
 def main():

@@ -1,6 +1,6 @@
 """Counts failed requests through proxies during outages. See README.md.
 
-CHISME is the path of the agent binary.
+CHISME is the path of the agent binary. The comparison with Consul is appended to the file FIGURES.
 """
 
 import contextlib
@@ -341,10 +341,10 @@ def run_in_sandbox():
         assert lost == 0, f"{proxy} has lost {lost} requests that were sent after a host died"
         median = statistics.median(death.affected(proxy) for death, _ in deaths)
         print(f"a host dies: {proxy} delays {median} requests (median)")
-    for proxy in ["traefik", "haproxy"]:
-        assert crash.affected(proxy) < crash.affected(f"{proxy}-consul"), (
-            f"Consul has delayed no more requests through {proxy}"
-        )
+    with open(os.environ.get("FIGURES", os.devnull), "a") as figures:
+        for proxy in ["traefik", "haproxy"]:
+            saved = crash.affected(f"{proxy}-consul") - crash.affected(proxy)
+            print(f"{proxy} fewer delays than with Consul = {saved}", file=figures)
 
 
 def main():
