@@ -15,10 +15,14 @@ target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # The exit status of a job that cannot run on this machine.
 skipped=77
 
-# skip REASON: ends the job and reports it as skipped.
+# skip REASON: ends the job and reports it as skipped. In a hosted workflow the job fails instead,
+# because a green job would look like a check that has passed.
 skip() {
+    if [ -n "${GITHUB_ACTIONS:-}" ]; then
+        echo "::error title=$job cannot run::$1"
+        exit 1
+    fi
     echo "SKIPPED: $1"
-    [ -z "${GITHUB_ACTIONS:-}" ] || echo "::warning title=$job was skipped::$1"
     exit "$skipped"
 }
 
@@ -37,12 +41,6 @@ at_least() {
     awk -F ' = ' -v name="$2" -v limit="$3" '
         $1 == name { value = $2 }
         END { if (value == "" || value + 0 < limit) { print "target missed: " name " is " value ", not at least " limit; exit 1 } }' "$1"
-}
-
-# scenarios NAME...: runs the scenarios, checks their targets and updates the job's snapshot.
-scenarios() {
-    install_missing python3
-    tests/lab/bench/simulated.py scenarios "$job" "$@"
 }
 
 # chaos AGENT ARGUMENT...: runs tests/lab/chaos against the given agent binary.

@@ -1,9 +1,11 @@
+# Runs the jobs of .ci/nightly. A job that cannot run fails here, instead of being skipped.
+#
+# A release calls this workflow on its tag, and then no job uses a cache: see release.yml.
 name: Nightly
 on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
-  # The release workflow calls this one.
   workflow_call:
 permissions:
   contents: read
@@ -18,13 +20,14 @@ jobs:
           persist-credentials: false
       - id: list
         shell: bash
-        run: .ci/nightly --list | cut -d' ' -f1 | jq -Rnr '"jobs=\([inputs])"' >>"$GITHUB_OUTPUT"
+        # `kubernetes` needs cgroups of version 1, which hosted runners lack: see RELEASING.md.
+        run: .ci/nightly --list | cut -d' ' -f1 | grep -vx kubernetes | jq -Rnr '"jobs=\([inputs])"' >>"$GITHUB_OUTPUT"
   run:
     needs: list
     name: ${{ matrix.job }}
     runs-on: ubuntu-24.04
-    # One scenario of `scenarios-slow` alone takes an hour of CPU time.
-    timeout-minutes: 180
+    # One scenario alone takes an hour of CPU time.
+    timeout-minutes: ${{ matrix.job == 'scenarios' && 360 || 180 }}
     strategy:
       fail-fast: false
       matrix:
@@ -38,6 +41,16 @@ jobs:
           persist-credentials: false
           # Fetch the history and its tags, because the `upgrade` job builds the last release.
           fetch-depth: 0
+      - if: github.ref_type != 'tag'
+        uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
+        with:
+          key: ${{ matrix.job }}
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - if: matrix.job == 'proxies' || matrix.job == 'recipes'
+        uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+        with:
+          micromamba-version: 2.9.0-0
+          init-shell: none
       - run: .ci/nightly "$JOB"
         env:
           JOB: ${{ matrix.job }}

@@ -1,5 +1,7 @@
 # Publishes the book and the playground on GitHub Pages. The Pages source must be set to "GitHub
 # Actions" in the repository settings.
+#
+# Like a release, this workflow publishes code, so it uses no cache that others could have poisoned.
 name: Pages
 on:
   push:

@@ -2,6 +2,12 @@
 #
 # Compiling runs third-party code, so build jobs get no secrets or write access, and publishing jobs
 # compile nothing. No job uses a cache, because other workflows could poison it.
+#
+# The nightly jobs build the newest third-party crates, whose build scripts could upload or replace
+# an artifact of this run under any name. So the publishing jobs download artifacts by the IDs that
+# the build jobs report, because a replaced artifact gets a new ID. Each ID has its own step, with
+# 'missing' as a fallback, because the action only warns if one of several IDs is gone, and
+# downloads all artifacts if it gets none.
 name: Release
 on:
   push:
@@ -57,28 +63,12 @@ jobs:
           for name in DEB_MAINTAINER IMAGE_REGISTRY IMAGE_NAME IMAGE_USER; do
             [ "${!name}" = true ] || { echo "::error::$name is not set: see .github/RELEASING.md"; exit 1; }
           done
-  # Unlike the nightly job, this one fails if the database is unreachable.
-  advisories:
-    needs: check
-    runs-on: ubuntu-24.04
-    timeout-minutes: 10
-    steps:
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with:
-          persist-credentials: false
-      - run: .ci/release advisories
   test:
     needs: check
-    runs-on: ubuntu-24.04
-    timeout-minutes: 100
-    steps:
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with:
-          persist-credentials: false
-      - run: .ci/run
+    # zizmor prefers `$/`, which actionlint rejects. For a workflow, both mean this commit.
+    uses: ./.github/workflows/ci.yml # zizmor: ignore[self-repository]
   nightly:
     needs: check
-    # zizmor prefers `$/`, which actionlint rejects. For a workflow, both mean this commit.
     uses: ./.github/workflows/nightly.yml # zizmor: ignore[self-repository]
   build:
     needs: check
@@ -90,6 +80,13 @@ jobs:
           - { name: macos, runner: macos-15 }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 45
+    # The jobs of a matrix share their outputs, and an empty value does not replace another one.
+    outputs:
+      files-amd64: ${{ matrix.name == 'amd64' && steps.files.outputs.artifact-id || '' }}
+      files-arm64: ${{ matrix.name == 'arm64' && steps.files.outputs.artifact-id || '' }}
+      files-macos: ${{ matrix.name == 'macos' && steps.files.outputs.artifact-id || '' }}
+      image-amd64: ${{ matrix.name == 'amd64' && steps.image.outputs.artifact-id || '' }}
+      image-arm64: ${{ matrix.name == 'arm64' && steps.image.outputs.artifact-id || '' }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -98,7 +95,8 @@ jobs:
         env:
           DEB_MAINTAINER: ${{ vars.DEB_MAINTAINER }}
       - run: .ci/check-packages target/files/*
-      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+      - id: files
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: files-${{ matrix.name }}
           path: target/files
@@ -111,7 +109,8 @@ jobs:
           crates/chisme-cli/packaging/build.sh image
           .ci/check-packages "$CHISME_IMAGE"
           docker save --output target/image.tar "$CHISME_IMAGE"
-      - if: runner.os == 'Linux'
+      - id: image
+        if: runner.os == 'Linux'
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: image-${{ matrix.name }}
@@ -130,7 +129,7 @@ jobs:
       - run: .ci/release crates --dry-run
   # Publish the crates before anything else, because crates.io may still reject one.
   crates:
-    needs: [advisories, test, nightly, build, dry-run]
+    needs: [test, nightly, build, dry-run]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     environment: release
@@ -160,7 +159,7 @@ jobs:
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
   image:
-    needs: crates
+    needs: [build, crates]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     environment: release
@@ -170,7 +169,12 @@ jobs:
     steps:
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
-          pattern: image-*
+          artifact-ids: ${{ needs.build.outputs.image-amd64 || 'missing' }}
+          path: image-amd64
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          artifact-ids: ${{ needs.build.outputs.image-arm64 || 'missing' }}
+          path: image-arm64
       - name: Push one image for both architectures
         env:
           IMAGE_REGISTRY: ${{ vars.IMAGE_REGISTRY }}
@@ -195,7 +199,7 @@ jobs:
         with:
           subject-checksums: digests
   release:
-    needs: image
+    needs: [build, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     environment: release
@@ -209,8 +213,15 @@ jobs:
           persist-credentials: false
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
-          pattern: files-*
-          merge-multiple: true
+          artifact-ids: ${{ needs.build.outputs.files-amd64 || 'missing' }}
+          path: target/files
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          artifact-ids: ${{ needs.build.outputs.files-arm64 || 'missing' }}
+          path: target/files
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          artifact-ids: ${{ needs.build.outputs.files-macos || 'missing' }}
           path: target/files
       - run: .ci/release checksums target/files
       - uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
