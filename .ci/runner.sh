@@ -140,5 +140,6 @@ background=()
 find "$logs" -name '*.log' -exec cat {} +
 step summary
 cat "$logs/summary"
+printf '%-29s %5d s\n' total "$SECONDS"
 # A job that has not finished has no line in the summary.
 [ "$(grep -cv ' FAILED ' "$logs/summary")" -eq $# ]
