@@ -393,7 +393,7 @@ impl Drop for Replay {
 
 fn replay_command(seed: u64) -> String {
     let test = std::thread::current().name().unwrap_or("coordination").to_owned();
-    format!("again: CHISME_SIM_SEED={seed} cargo test --test kit {test} -- --include-ignored")
+    format!("again: CHISME_SIM_SEED={seed} cargo test --test library {test} -- --include-ignored")
 }
 
 /// Runs `test` in virtual time once per random seed and returns the sorted `(result, seed)` pairs.
