@@ -8,8 +8,7 @@ from dataclasses import dataclass, field
 class Results:
     # Maps each figure's name to its value and unit.
     figures: dict[str, object] = field(default_factory=dict)
-    # The targets that the benchmark missed. Only some benchmarks check their own targets; CI jobs
-    # check the rest.
+    # What went wrong, which fails the command. Most targets for speed are in .ci/benchmarks instead.
     missed: list[str] = field(default_factory=list)
 
 
