@@ -12,8 +12,6 @@ exec </dev/null
 . .ci/lib.sh
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-# The exit status of a job that cannot run on this machine.
-skipped=77
 
 # skip REASON: ends the job and reports it as skipped. In a hosted workflow the job fails instead,
 # because a green job would look like a check that has passed.
@@ -23,24 +21,25 @@ skip() {
         exit 1
     fi
     echo "SKIPPED: $1"
-    exit "$skipped"
+    touch "$logs/$job.skipped"
+    exit 0
 }
 
 # privileged [VARIABLE=VALUE...] COMMAND...: runs the command as root.
 privileged() { "${as_root[@]}" env "$@"; }
 
-# at_most FILE NAME LIMIT: fails if the figure NAME is missing from FILE or exceeds LIMIT.
+# at_most FILE NAME LIMIT: fails if the figure NAME is missing from FILE, is no number or exceeds LIMIT.
 at_most() {
     awk -F ' = ' -v name="$2" -v limit="$3" '
         $1 == name { value = $2 }
-        END { if (value == "" || value + 0 > limit) { print "target missed: " name " is " value ", not at most " limit; exit 1 } }' "$1"
+        END { if (value !~ /^-?[0-9.]+(e-[0-9]+)?( |$)/ || value + 0 > limit) { print "target missed: " name " is " value ", not at most " limit; exit 1 } }' "$1"
 }
 
 # at_least FILE NAME LIMIT: like at_most, for a lower limit.
 at_least() {
     awk -F ' = ' -v name="$2" -v limit="$3" '
         $1 == name { value = $2 }
-        END { if (value == "" || value + 0 < limit) { print "target missed: " name " is " value ", not at least " limit; exit 1 } }' "$1"
+        END { if (value !~ /^-?[0-9.]+(e-[0-9]+)?( |$)/ || value + 0 < limit) { print "target missed: " name " is " value ", not at least " limit; exit 1 } }' "$1"
 }
 
 # chaos AGENT ARGUMENT...: runs tests/lab/chaos against the given agent binary.
@@ -80,11 +79,9 @@ run_job() {
     status=$?
     set -e
     rm -rf "$work"
-    case $status in
-        0) verdict=passed ;;
-        "$skipped") verdict=SKIPPED ;;
-        *) verdict=FAILED ;;
-    esac
+    verdict=passed
+    [ ! -e "$logs/$job.skipped" ] || verdict=SKIPPED
+    [ "$status" -eq 0 ] || verdict=FAILED
     printf '%-20s %-8s %5d s\n' "$job" "$verdict" $((SECONDS - started)) >>"$logs/summary"
 }
 
