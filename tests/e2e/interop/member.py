@@ -50,7 +50,12 @@ RECORD, MESSAGE, DELTA = range(3)
 COPY, ADD = range(2)
 # Member flags.
 HAS_RECORD, ACCEPTS_LIFELINES = 1, 2
+# The bits that say which fields of a member's endpoints follow.
+HAS_IPV4, HAS_IPV6, HAS_MORE = 1, 2, 4
+# What an Echo says about its receiver.
+UNACCUSED, ACCUSED, HAS_LEFT = range(3)
 READY = b"\1"
+MAX_FREEZE = 20  # in units of 500 ms
 
 ALIVE, SUSPECT, DOWN, FORGOTTEN, LEFT = range(5)
 NO_RESPONSE, PROCESS_EXITED, FROZEN, RESTARTED = range(4)  # why a member is down
@@ -103,7 +108,9 @@ def address_enum(address):
 
 
 def endpoints(pair):
-    return b"".join(option(a and ip_port(a)) for a in pair)
+    ipv4, ipv6 = pair
+    present = (HAS_IPV4 if ipv4 else 0) | (HAS_IPV6 if ipv6 else 0)
+    return bytes([present]) + b"".join(ip_port(a) for a in pair if a)
 
 
 def section(kind, payload):
@@ -171,17 +178,19 @@ class Reader:
         return self.ipv6() if variant else self.ipv4()
 
     def endpoints(self):
-        ipv4, tag = self.option(self.ipv4), self.byte()
-        if tag > 3:
+        present = self.byte()
+        if present > HAS_IPV4 | HAS_IPV6 | HAS_MORE:
             raise ValueError("bad endpoints")
-        ipv6 = self.ipv6() if tag & 1 else None
+        ipv4 = self.ipv4() if present & HAS_IPV4 else None
+        ipv6 = self.ipv6() if present & HAS_IPV6 else None
         # Skip the additional addresses, which this implementation does not use.
-        for _ in range(self.number(64) if tag > 1 else 0):
+        for _ in range(self.number(64) if present & HAS_MORE else 0):
             self.address()
         return ipv4, ipv6
 
     def update(self):
-        member = Member(self.name(), self.endpoints(), self.u64(), self.number(16), self.number(32), self.byte())
+        member = Member(self.name(), self.endpoints(), self.u64(), self.number(16), self.number(32),
+                        self.number(16), self.byte())
         if member.status > LEFT or member.endpoints == (None, None):
             raise ValueError("bad update")
         if member.status == DOWN:
@@ -206,6 +215,13 @@ class Reader:
         if state > SUSPECT:
             raise ValueError("bad status")
         return short_id, incarnation, state
+
+    def receiver_status(self):
+        """Reads what an Echo says about its receiver: the variant, and an incarnation or None."""
+        variant = self.number(32)
+        if variant > HAS_LEFT:
+            raise ValueError("bad status")
+        return variant, self.number(16) if variant == ACCUSED else None
 
     def packet(self):
         """Reads a foca packet, which must consume all remaining bytes."""
@@ -327,7 +343,8 @@ READ = {
     PROOF: lambda r: (r.number(64), r.hash(), r.take(2), r.address()),
     # nonce, whether the sender is ready, rejection
     WELCOME: lambda r: (r.number(64), r.byte(), r.option(lambda: (r.address(), r.byte()))),
-    REFUSED: lambda r: (r.number(64), r.hash(), r.byte(), r.take(2), r.option(r.address)),
+    # the refused message's challenge or nonce, code, versions, the holder of the name
+    REFUSED: lambda r: (r.hash() if r.byte() else r.number(64), r.byte(), r.take(2), r.option(r.address)),
     SWIM: Reader.packet,
     # token, incarnation to refute
     PROBE: lambda r: (r.take(4), r.option(lambda: r.number(16))),
@@ -335,8 +352,8 @@ READ = {
     PROBE_ACK: lambda r: (r.take(4), r.number(16)),
     RELAY: Reader.relay,
     UPDATES: lambda r: [r.update() for _ in range(r.count())],
-    # token, destination address, incarnation to refute
-    ECHO: lambda r: (r.number(64), r.option(r.address), r.option(lambda: r.number(16))),
+    # token, destination address, the receiver's status
+    ECHO: lambda r: (r.number(64), r.option(r.address), r.receiver_status()),
     # last message, last record version, a member that does not answer
     LEAVING: lambda r: (r.number(62), r.number(62), r.option(r.hash)),
     LEAVING_ACK: lambda r: r.byte() == 2 and (r.number(62), r.number(62)),
@@ -350,7 +367,8 @@ READ = {
 
 def read_sections(kind, data):
     """Returns the sender, the body and the digest of a datagram."""
-    read = {S_SENDER: lambda r: (r.name(), r.endpoints(), r.number(16), r.number(32)), S_DIGEST: lambda r: r.number(64)}
+    read = {S_SENDER: lambda r: (r.name(), r.endpoints(), r.number(16), r.number(32), r.number(16)),
+            S_DIGEST: lambda r: r.number(64)}
     if kind in READ:
         read[S_BODY] = READ[kind]
     found, reader = {}, Reader(data)
@@ -439,6 +457,7 @@ class Member:
     session: int
     incarnation: int = 0
     flags: int = 0
+    max_freeze: int = MAX_FREEZE
     status: int = ALIVE
     since: float = 0.0  # local time of the last status update
     last: int = 0       # the number of its last message, if it has left
@@ -481,7 +500,7 @@ class Member:
     def row(self):
         """Encodes a Sync page row. Down members are never sent, so no down reason is encoded."""
         update = (text(self.name) + endpoints(self.endpoints) + u64(self.session) + varint(self.incarnation)
-                  + varint(self.flags | bool(self.published.version)) + bytes([self.status]))
+                  + varint(self.flags | bool(self.published.version)) + varint(self.max_freeze) + bytes([self.status]))
         if self.status == LEFT:
             return update + varint(self.last) + varint(self.last_record) + bytes(2)
         return update + varint(self.published.version) + varint(self.published.checkpoint)
@@ -790,7 +809,8 @@ class Node:
         if not address or not ipaddress.ip_address(address[0]).is_loopback or ":" in address[0]:
             return
         self.sent += 1
-        sender = text(self.me.name) + endpoints(self.me.endpoints) + varint(self.me.incarnation) + bytes([self.me.flags])
+        sender = (text(self.me.name) + endpoints(self.me.endpoints) + varint(self.me.incarnation)
+                  + varint(self.me.flags) + varint(self.me.max_freeze))
         data = (ENVELOPE.pack(1, kind, self.key_id, self.me.session, session, self.sent)
                 + (b"" if kind == REDIAL_ACK else section(S_SENDER, sender)) + section(S_BODY, body))
         if kind in (HELLO, PROOF):
@@ -942,8 +962,8 @@ class Node:
         sender, body, digest = read_sections(kind, data[ENVELOPE.size:-TAG])
         if kind == REDIAL:
             return self.send(REDIAL_ACK, varint(body[0]), session, source)
-        name, where, incarnation, flags = sender
-        peer = Member(name, where if any(where) else (source, None), session, incarnation, flags)
+        name, where, incarnation, flags, max_freeze = sender
+        peer = Member(name, where if any(where) else (source, None), session, incarnation, flags, max_freeze)
 
         if kind == HELLO:
             # A Hello is not bound to the receiver's session, so detect replays by its tag.
@@ -982,7 +1002,7 @@ class Node:
             nonce = body[0]
             if nonce in self.dials:  # keep the entry, which rate-limits the next attempt
                 self.dials[nonce] = *self.dials[nonce][:2], REFUSED
-                print(f"refused by {peer.name}: code {body[2]}", file=sys.stderr, flush=True)
+                print(f"refused by {peer.name}: code {body[1]}", file=sys.stderr, flush=True)
         elif kind in RELAYED:
             self.admit(peer)
             self.on_detector(kind, body, peer.short_id, None)
@@ -992,9 +1012,11 @@ class Node:
         elif kind == UPDATES:
             self.on_updates(peer, body)
         elif kind == ECHO:
-            token, _to, suspected = body
-            if suspected is not None:
-                self.refute(suspected)
+            token, _to, (status, incarnation) = body
+            if status == ACCUSED:
+                self.refute(incarnation)
+            elif status == HAS_LEFT:
+                self.change_session()
             self.send(ECHO_REPLY, varint(token), peer.session, source)
         elif kind == LEAVING:
             self.apply(replace(peer, status=LEFT, last=body[0], last_record=body[1]), peer)
@@ -1035,7 +1057,7 @@ class Node:
         if challenge not in (self.challenge(peer, source), self.challenge(peer, source, 1)):
             return
         if peer.name == self.me.name:  # code 3: a live node holds the name
-            return self.send(REFUSED, varint(nonce) + bytes(16) + b"\3" + VERSIONS
+            return self.send(REFUSED, b"\0" + varint(nonce) + b"\3" + VERSIONS
                              + option(address_enum(self.me.endpoints[0])), peer.session, source)
         self.send(WELCOME, varint(nonce) + READY + option(None), peer.session, source)
         self.admit(peer)

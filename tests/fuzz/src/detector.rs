@@ -147,7 +147,8 @@ impl Claim {
         body.extend(self.session().to_u64().to_be_bytes());
         append_incarnation(self.incarnation, body);
         let flags = self.name / NAMES;
-        body.push(flags);
+        let max_freeze = 2 * flags;
+        body.extend([flags, max_freeze]);
         let state = self.status % 5;
         body.push(state);
         if state == DOWN {

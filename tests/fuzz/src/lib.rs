@@ -478,18 +478,17 @@ fn append_name_and_address(number: u8, out: &mut Vec<u8>) {
     let name = name(number);
     out.push(name.as_str().len() as u8);
     out.extend(name.as_str().bytes());
-    // Encode the endpoints: one IPv4 address and no IPv6 address.
+    // Encode the endpoints: only an IPv4 address.
     out.extend([1, 10, 0, 0, number + 1, 251]);
     out.extend(4747_u16.to_le_bytes());
-    out.push(0);
 }
 
 /// Returns the encoded sections of a datagram that carries `body`.
 fn sections(from: u8, kind: u8, body: &[u8]) -> Vec<u8> {
     let mut sender = Vec::new();
     append_name_and_address(from, &mut sender);
-    // Use incarnation 0 and vary the flags by member.
-    sender.extend([0, from % 4]);
+    // Use incarnation 0 and a `max_freeze` of 10 s, and vary the flags by member.
+    sender.extend([0, from % 4, 20]);
     let mut bytes = Vec::new();
     for (section, payload) in [(1, &sender[..]), (2, &body[..body.len().min(1_000)])] {
         bytes.push(section);

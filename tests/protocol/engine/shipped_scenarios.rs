@@ -43,12 +43,12 @@ const MANY: usize = 40;
 /// Expected trace hashes, from a release build. They should change only if the protocol or a
 /// scenario's random choices change. In that case, paste in the hashes that the test prints.
 const HASHES: [(&str, u64, u64); 6] = [
-    ("auth-hostile", 1, 0x3437_d97f_a553_b105),
-    ("clock-step-back", 2, 0x3b06_f1cd_bee6_e3ff),
-    ("dns-faults", 1, 0x637c_c54b_7e17_623e),
-    ("replay-after-restart", 1, 0xcbe1_d438_ffbe_cf19),
-    ("split-half-heal", 2, 0x6a4f_4f7d_85f4_4d7b),
-    ("swizzle-clog", 1, 0x6ff0_e60d_a552_379d),
+    ("auth-hostile", 1, 0x517c_650f_be33_d6ca),
+    ("clock-step-back", 2, 0x7029_c312_2050_d24f),
+    ("dns-faults", 1, 0xf687_44f2_3f76_8d7a),
+    ("replay-after-restart", 1, 0xfc1d_9094_b100_e1f5),
+    ("split-half-heal", 2, 0xf3c5_f6d7_ddb5_321c),
+    ("swizzle-clog", 1, 0x3109_91ab_ecca_b608),
 ];
 
 /// Returns the paths of the scenario files in the subdirectories of `simulations`, keyed by

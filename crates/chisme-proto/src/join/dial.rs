@@ -12,7 +12,9 @@ use super::{Join, refusals};
 use crate::context::{Action, Carrier, Context, Timer};
 use crate::membership::Peer;
 use crate::types::is_usable;
-use crate::wire::{Body, Challenge, Hello, HelloAck, Nonce, Proof, RefusalBody, Welcome};
+use crate::wire::{
+    Body, Challenge, Hello, HelloAck, Nonce, Proof, RefusalBody, RefusedStep, Welcome,
+};
 use crate::{
     ContactResult, Detector, Instant, NodeName, Output, Refusal, RequestId, SeedPort, Session,
 };
@@ -308,7 +310,7 @@ impl Join {
     /// Responds to a HelloAck with a Proof, or with a refusal if the peer is incompatible.
     pub(crate) fn prove(&mut self, peer: &Peer, ack: &HelloAck, cx: &mut Context<'_>) {
         if let Some(reason) = refusals::incompatibility(peer, ack.versions, cx) {
-            let refusal = refusals::to_wire(&reason, ack.nonce, ack.challenge, cx);
+            let refusal = refusals::to_wire(&reason, RefusedStep::HelloAck(ack.challenge), cx);
             cx.send(peer.from, peer.session, Body::Refused(refusal));
             refusals::report_refusal_sent(peer.from, reason.clone(), cx);
             return self.end_attempt(ack.nonce, ContactResult::Refused(reason), cx);
@@ -358,11 +360,16 @@ impl Join {
         cx: &mut Context<'_>,
     ) -> bool {
         let reason = refusals::from_wire(body, peer, cx);
-        if self.secret.verify(&body.challenge, peer, cx.now) {
-            refusals::report_refusal_received(peer.from, reason, cx);
-            return false;
-        }
-        let Some(attempt) = self.attempts.get(&body.nonce) else { return false };
+        let nonce = match body.step {
+            RefusedStep::Dial(nonce) => nonce,
+            RefusedStep::HelloAck(challenge) => {
+                if self.secret.verify(&challenge, peer, cx.now) {
+                    refusals::report_refusal_received(peer.from, reason, cx);
+                }
+                return false;
+            }
+        };
+        let Some(attempt) = self.attempts.get(&nonce) else { return false };
         let is_key_revoked = matches!(reason, Refusal::RevokedKey { .. });
         let is_answer = match &attempt.stage {
             // The only valid reason to refuse a `Hello` is a revoked key.
@@ -377,7 +384,7 @@ impl Join {
             self.conflicts.report(cx.local.name.clone(), holder, claimant, cx);
         }
         refusals::report_refusal_received(peer.from, reason.clone(), cx);
-        self.end_attempt(body.nonce, ContactResult::Refused(reason), cx);
+        self.end_attempt(nonce, ContactResult::Refused(reason), cx);
         is_key_revoked
     }
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use crate::context::{Context, Newcomer};
 use crate::membership::Peer;
-use crate::wire::{Challenge, Nonce, RefusalBody};
+use crate::wire::{RefusalBody, RefusedStep};
 use crate::{Refusal, VersionRange, Warning};
 
 /// Returns the reason to refuse `peer`, if any. Both sides of the handshake run this check.
@@ -49,14 +49,9 @@ pub(super) fn refusal_for(newcomer: &Newcomer, cx: &Context<'_>) -> Option<Refus
     incompatibility(peer, proof.versions, cx)
 }
 
-/// Converts a refusal to its wire form. The echoed nonce or challenge ties it to the handshake.
-pub(super) fn to_wire(
-    reason: &Refusal,
-    nonce: Nonce,
-    challenge: Challenge,
-    cx: &Context<'_>,
-) -> RefusalBody {
-    let (code, addr) = match reason {
+/// Converts a refusal to its wire form.
+pub(super) fn to_wire(reason: &Refusal, step: RefusedStep, cx: &Context<'_>) -> RefusalBody {
+    let (code, holder) = match reason {
         Refusal::Version { .. } => (RefusalBody::VERSION, None),
         Refusal::NameConflict { holder, .. } => (RefusalBody::NAME_CONFLICT, Some(*holder)),
         Refusal::SessionTooFar { .. } => (RefusalBody::SESSION_TOO_FAR, None),
@@ -64,7 +59,7 @@ pub(super) fn to_wire(
         Refusal::RevokedKey { .. } => (RefusalBody::REVOKED_KEY, None),
         Refusal::Unknown { code } => (*code, None),
     };
-    RefusalBody { nonce, challenge, code, versions: cx.config.versions, addr }
+    RefusalBody { step, code, versions: cx.config.versions, holder }
 }
 
 /// Decodes the wire form of a refusal sent by `peer`.
@@ -76,7 +71,7 @@ pub(super) fn from_wire(body: &RefusalBody, peer: &Peer, cx: &Context<'_>) -> Re
             Refusal::Version { by, theirs: body.versions, ours: cx.config.versions }
         }
         RefusalBody::NAME_CONFLICT => {
-            Refusal::NameConflict { name, holder: body.addr.unwrap_or(peer.from) }
+            Refusal::NameConflict { name, holder: body.holder.unwrap_or(peer.from) }
         }
         RefusalBody::SESSION_TOO_FAR => Refusal::SessionTooFar { name },
         RefusalBody::FULL => Refusal::Full { by },

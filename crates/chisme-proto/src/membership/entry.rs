@@ -76,7 +76,7 @@ impl Entry {
             endpoints_state: EndpointsState::Current,
             record: None,
             record_state: RecordState::Known,
-            flags: PackedFlags::default(),
+            flags: PackedFlags::new(Flags::default()),
             shown: None,
             since: Instant::default(),
         }

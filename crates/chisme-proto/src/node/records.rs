@@ -207,7 +207,7 @@ impl Node {
         let endpoints = self.run(|_, cx| cx.restrict(endpoints));
         let events = self.members.set_published_endpoints(&publisher, endpoints);
         if !events.is_empty() {
-            // Older nodes learn of a move only from an update.
+            // A node that has no room for the record learns of the move only from an update.
             self.run(|components, cx| components.broadcast.spread_member(&publisher, cx));
         }
         self.publish_move(publisher, events);

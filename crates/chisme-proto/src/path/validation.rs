@@ -332,7 +332,7 @@ impl Paths {
             self.probes.pop_front();
         }
         let token = Token(cx.rng.random());
-        let echo = Echo { token, to: Some(addr), to_exceed: entry.status.incarnation_to_exceed() };
+        let echo = Echo { token, to: Some(addr), receiver: entry.status.into() };
         let by = match socket {
             Socket::Main => Carrier::Datagram,
             Socket::New => Carrier::NewSocket,

@@ -15,7 +15,7 @@ use crate::crypto::{Key, TAG_LEN};
 use crate::membership::Peer;
 use crate::types::{NameHash, is_usable};
 use crate::wire::envelope::{self, Header, Opened, Sequence};
-use crate::wire::{self, Body, Challenge, Kind, Nonce, Notice, RefusalBody, Sender};
+use crate::wire::{self, Body, Kind, Nonce, Notice, RefusalBody, RefusedStep, Sender};
 use crate::{KeyId, Output, Rejection, Session};
 
 /// How long a new process relies on its seeds alone. Without this, an ordinary restart would start
@@ -213,11 +213,10 @@ impl Security {
             Body::Redial(redial) => Body::RedialAck(redial.nonce),
             Body::Hello(hello) if bytes.len() >= PADDED_HANDSHAKE_LEN => {
                 Body::Refused(RefusalBody {
-                    nonce: hello.nonce,
-                    challenge: Challenge([0; 16]),
+                    step: RefusedStep::Dial(hello.nonce),
                     code: RefusalBody::REVOKED_KEY,
                     versions: cx.config.versions,
-                    addr: None,
+                    holder: None,
                 })
             }
             _ => return None,

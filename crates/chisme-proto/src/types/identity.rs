@@ -76,7 +76,7 @@ impl fmt::Display for Session {
 /// The uptime after which a process counts as established rather than newly joined.
 pub(crate) const ESTABLISHED_AFTER: Duration = Duration::from_secs(5);
 
-/// The flags of a member. See protocol.md, "Encoding".
+/// What a member announces about its process, besides its identity. See protocol.md, "Encoding".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Flags {
     /// Whether the member has published a record. If not, there is no record to wait for.
@@ -94,48 +94,46 @@ pub(crate) struct Flags {
 }
 
 impl Flags {
-    /// Encodes the flags for the wire. Bits 4 to 6 are reserved.
-    pub(crate) const fn to_u32(self) -> u32 {
+    /// Returns the boolean flags as they are sent.
+    pub(crate) const fn bits(self) -> u32 {
         self.has_record as u32
             | (self.accepts_lifelines as u32) << 1
             | (self.is_established as u32) << 2
             | (self.has_had_no_peer as u32) << 3
-            | (self.max_freeze.steps as u32) << 7
     }
 
-    /// Decodes the flags, ignoring unknown bits.
-    pub(crate) fn from_u32(bits: u32) -> Self {
+    /// Restores the flags from their [`bits`](Self::bits). Ignores unknown bits, which a later
+    /// release may use.
+    pub(crate) const fn from_bits(bits: u32, max_freeze: MaxFreeze) -> Self {
         Self {
             has_record: bits & 1 != 0,
             accepts_lifelines: bits & 2 != 0,
             is_established: bits & 4 != 0,
             has_had_no_peer: bits & 8 != 0,
-            max_freeze: MaxFreeze::from_steps(bits >> 7),
+            max_freeze,
         }
     }
 }
 
 /// The [`Flags`] that outlast the handshake, packed so that a member table entry fits in a cache
 /// line.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct PackedFlags(u16);
 
 impl PackedFlags {
     pub(crate) const fn new(flags: Flags) -> Self {
-        Self(flags.max_freeze.steps << 3 | (flags.to_u32() & 0b111) as u16)
+        Self(flags.max_freeze.steps << 3 | (flags.bits() & 0b111) as u16)
     }
 
     pub(crate) fn unpack(self) -> Flags {
-        let max_freeze = MaxFreeze { steps: self.0 >> 3 };
-        Flags { max_freeze, ..Flags::from_u32(u32::from(self.0 & 0b111)) }
+        Flags::from_bits(u32::from(self.0 & 0b111), MaxFreeze { steps: self.0 >> 3 })
     }
 }
 
 /// How long a member asks its peers to wait while its process is frozen.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MaxFreeze {
-    /// The time in units of [`Self::STEP`]. Zero stands for the default, which thus takes no space
-    /// in a datagram.
+    /// The time in units of [`Self::STEP`].
     steps: u16,
 }
 
@@ -143,23 +141,30 @@ impl MaxFreeze {
     pub(crate) const DEFAULT: Duration = Duration::from_secs(10);
     const STEP: Duration = Duration::from_millis(500);
     /// One hour.
-    const MAX_STEPS: u32 = 7_200;
+    const MAX_STEPS: u16 = 7_200;
 
     /// Rounds `time` up to half a second.
     pub(crate) fn new(time: Duration) -> Self {
-        if time == Self::DEFAULT {
-            return Self::default();
-        }
-        let steps = time.as_nanos().div_ceil(Self::STEP.as_nanos()).max(1);
-        Self::from_steps(u32::try_from(steps).unwrap_or(u32::MAX))
+        let steps = time.as_nanos().div_ceil(Self::STEP.as_nanos());
+        Self::from_steps(u16::try_from(steps).unwrap_or(u16::MAX))
     }
 
-    fn from_steps(steps: u32) -> Self {
-        Self { steps: steps.min(Self::MAX_STEPS) as u16 }
+    pub(crate) fn from_steps(steps: u16) -> Self {
+        Self { steps: steps.min(Self::MAX_STEPS) }
+    }
+
+    pub(crate) const fn steps(self) -> u16 {
+        self.steps
     }
 
     pub(crate) fn duration(self) -> Duration {
-        if self.steps == 0 { Self::DEFAULT } else { Self::STEP * u32::from(self.steps) }
+        Self::STEP * u32::from(self.steps)
+    }
+}
+
+impl Default for MaxFreeze {
+    fn default() -> Self {
+        Self::new(Self::DEFAULT)
     }
 }
 
@@ -203,7 +208,7 @@ mod tests {
     #[test]
     fn flag_of_a_lone_process_is_bit_3_and_is_not_stored() {
         let flags = Flags { has_had_no_peer: true, ..Flags::default() };
-        assert_eq!((flags.to_u32(), Flags::from_u32(8)), (8, flags));
+        assert_eq!((flags.bits(), Flags::from_bits(8, MaxFreeze::default())), (8, flags));
         assert_eq!(PackedFlags::new(flags).unpack(), Flags::default());
     }
 
@@ -214,7 +219,7 @@ mod tests {
         {
             let max_freeze = MaxFreeze::new(Duration::from_millis(millis));
             let sent = Flags { max_freeze, is_established: true, ..Flags::default() };
-            let stored = PackedFlags::new(Flags::from_u32(sent.to_u32())).unpack();
+            let stored = PackedFlags::new(sent).unpack();
             assert_eq!(stored, sent);
             assert_eq!(stored.max_freeze.duration(), Duration::from_millis(expected));
         }

@@ -54,13 +54,12 @@ impl Status {
         self.state.is_up()
     }
 
-    /// Returns the incarnation that the member must exceed to refute this status, or `None` if the
-    /// member is alive. Returns `Incarnation::MAX` for the `Left` state, which can't be refuted.
+    /// Returns the incarnation that the member must exceed to refute this status, if it is suspect
+    /// or down.
     pub(crate) const fn incarnation_to_exceed(self) -> Option<Incarnation> {
         match self.state {
-            MemberState::Alive => None,
             MemberState::Suspect | MemberState::Down => Some(self.incarnation),
-            MemberState::Left => Some(Incarnation::MAX),
+            MemberState::Alive | MemberState::Left => None,
         }
     }
 

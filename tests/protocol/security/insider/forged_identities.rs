@@ -86,8 +86,8 @@ impl Impostor {
         for label in names.iter().cloned() {
             let session = cluster.session(&label).to_u64();
             let newer = session + (5 << 22);
-            // Encode the endpoints: an IPv4 address, port 4747 as a varint, and no IPv6 address.
-            let address = [&[1], &ip.octets()[..], &[251, 139, 18, 0]].concat();
+            // Encode the endpoints: only an IPv4 address, with port 4747 as a varint.
+            let address = [&[1], &ip.octets()[..], &[251, 139, 18]].concat();
             let notice = [&[CONFLICT], &newer.to_be_bytes()[..], &address].concat();
             // Impersonate a different member, because a node rejects datagrams from itself.
             let liar = if label == "n7" { "n0" } else { "n7" };
@@ -113,7 +113,7 @@ impl Impostor {
                 let Some(asker) = asker else { continue };
                 let forger = self.forgers.get_mut(asker).expect("there is one for each name");
                 forger.session = self.claimed[asker];
-                // Extract the token by stripping the section header and the two trailing optional
+                // Extract the token by stripping the section header and the two trailing one-byte
                 // fields.
                 let echo = sections(question)[1];
                 let token = &echo[3..echo.len() - 2];
@@ -175,10 +175,10 @@ fn invented_members(first: u16, count: u16, victim: Option<[u8; 4]>) -> Vec<u8> 
         packet.extend_from_slice(name.as_bytes());
         packet.push(1);
         packet.extend_from_slice(&victim.unwrap_or([10, 200, high, low]));
-        packet.extend_from_slice(&[251, 139, 18, 0]);
+        packet.extend_from_slice(&[251, 139, 18]);
         packet.extend_from_slice(&(0x687d_902f_0000_0000 + u64::from(number)).to_be_bytes());
-        // Incarnation 0, no flags, state alive.
-        packet.extend_from_slice(&[0, 0, 0]);
+        // Incarnation 0, no flags, a `max_freeze` of 10 s, state alive.
+        packet.extend_from_slice(&[0, 0, 20, 0]);
     }
     section(BODY, &packet)
 }

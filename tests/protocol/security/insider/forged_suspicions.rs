@@ -44,12 +44,12 @@ fn report_n4_incarnation(
 fn update_about_n4(cluster: &SimCluster, incarnation: u8, state: &[u8]) -> Vec<u8> {
     let mut body = vec![0, 1, 6];
     body.extend_from_slice(b"n4@sim");
-    // Encode n4's endpoints: the IPv4 address 10.0.0.5, port 4747, and no IPv6 address.
-    body.extend_from_slice(&[1, 10, 0, 0, 5, 251, 139, 18, 0]);
+    // Encode n4's endpoints: only the IPv4 address 10.0.0.5, with port 4747.
+    body.extend_from_slice(&[1, 10, 0, 0, 5, 251, 139, 18]);
     body.extend_from_slice(&cluster.session("n4").to_u64().to_be_bytes());
-    // Append the incarnation and the flags byte. A value of 3 means that n4 has a record and
-    // accepts lifelines.
-    body.extend([incarnation, 3]);
+    // Append the incarnation, the flags (n4 has a record and accepts lifelines) and a `max_freeze`
+    // of 10 s.
+    body.extend([incarnation, 3, 20]);
     body.extend_from_slice(state);
     section(BODY, &body)
 }

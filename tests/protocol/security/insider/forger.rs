@@ -76,10 +76,10 @@ impl Forger {
         self.sender[offset] = incarnation;
     }
 
-    /// Returns the offset of the incarnation in the Sender section, just before the trailing flags
-    /// byte.
+    /// Returns the offset of the incarnation in the Sender section, before one byte each for the
+    /// flags and `max_freeze`.
     fn incarnation_offset(&self) -> usize {
-        self.sender.len() - 2
+        self.sender.len() - 3
     }
 
     /// Returns a Body section with a foca Gossip packet from `mad` to `receiver`. `suspects` lists

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 
 use bincode::{BorrowDecode, Encode};
 
-use crate::types::Incarnation;
-use crate::{Endpoints, NodeName};
+use crate::types::{Incarnation, Status};
+use crate::{Endpoints, MemberState, NodeName};
 
 /// Matches an EchoReply to its Echo.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, BorrowDecode)]
@@ -19,9 +19,28 @@ pub(crate) struct Echo {
     pub(crate) token: Token,
     /// The destination address, which tells the receiver which of its addresses is reachable.
     pub(crate) to: Option<SocketAddr>,
-    /// The incarnation to refute if the sender considers the receiver suspect or down, or
-    /// `Incarnation::MAX` if the sender believes that the receiver has left.
-    pub(crate) to_exceed: Option<Incarnation>,
+    pub(crate) receiver: ReceiverStatus,
+}
+
+/// What the sender of an [`Echo`] believes about its receiver, so that the receiver can refute it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
+#[bincode(crate = "crate::wire::codec")]
+pub(crate) enum ReceiverStatus {
+    /// The sender has nothing against the receiver.
+    Unaccused,
+    /// The receiver is suspect or down in this incarnation.
+    Accused(Incarnation),
+    Left,
+}
+
+impl From<Status> for ReceiverStatus {
+    fn from(status: Status) -> Self {
+        match status.state {
+            MemberState::Alive => Self::Unaccused,
+            MemberState::Suspect | MemberState::Down => Self::Accused(status.incarnation),
+            MemberState::Left => Self::Left,
+        }
+    }
 }
 
 /// Answers an [`Echo`]. The incarnation in the reply's Sender section refutes any suspicion in the
@@ -34,7 +53,7 @@ pub(crate) struct EchoReply {
 
 impl From<Token> for Echo {
     fn from(token: Token) -> Self {
-        Self { token, to: None, to_exceed: None }
+        Self { token, to: None, receiver: ReceiverStatus::Unaccused }
     }
 }
 

@@ -89,17 +89,27 @@ pub(crate) struct SeedRejection {
     pub(crate) seconds: u8,
 }
 
-/// A handshake refusal, which either side may send. To be accepted, a refusal from the initiator
-/// must echo `challenge`, and one from the responder must echo `nonce`.
+/// A handshake refusal, which either side may send.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct RefusalBody {
-    pub(crate) nonce: Nonce,
-    pub(crate) challenge: Challenge,
+    pub(crate) step: RefusedStep,
+    /// The reason. It is a number and not an enum, so that a node can report a reason that only a
+    /// later release knows.
     pub(crate) code: u8,
     pub(crate) versions: VersionRange,
-    /// An address related to the refusal. Its meaning depends on `code`.
-    pub(crate) addr: Option<SocketAddr>,
+    /// The address of the node that holds the name, in a name conflict.
+    pub(crate) holder: Option<SocketAddr>,
+}
+
+/// The message that a refusal answers. Echoing its random value ties the refusal to one handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
+#[bincode(crate = "crate::wire::codec")]
+pub(crate) enum RefusedStep {
+    /// The responder refuses the [`Hello`] or [`Proof`] with this nonce.
+    Dial(Nonce),
+    /// The initiator refuses the [`HelloAck`] with this challenge.
+    HelloAck(Challenge),
 }
 
 /// Refusal codes, as specified in protocol.md.

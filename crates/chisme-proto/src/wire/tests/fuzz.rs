@@ -10,15 +10,15 @@ use proptest::option;
 use proptest::prelude::{Strategy, any, prop_oneof, proptest};
 use proptest::sample::{Index, select};
 
-use crate::types::{Flags, NameHash, ProbeToken, ShortId, Status};
+use crate::types::{Flags, MaxFreeze, NameHash, ProbeToken, ShortId, Status};
 use crate::wire::codec::Encode;
 use crate::wire::envelope::{HEADER_LEN, MAX_BODY};
 use crate::wire::{
     Body, Challenge, Checkpoint, ContentId, DetectorMessage, EchoReply, Fragment, FragmentSet,
     Hello, HelloAck, Introduction, Item, KeyOrder, KeysBody, Kind, LastPublished, Leaving,
     LeavingAck, MAX_SWIM_PACKET, MIN_UPDATE_LEN, Nonce, Notice, Origin, Probe, ProbeAck, Proof,
-    RefusalBody, Relay, Request, Sender, Token, Update, Welcome, decode_all, encode, pad_to, parse,
-    parse_updates, write_updates,
+    RefusalBody, RefusedStep, Relay, Request, Sender, Token, Update, Welcome, decode_all, encode,
+    pad_to, parse, parse_updates, write_updates,
 };
 use crate::{
     DownCause, DownReason, Endpoints, KeyId, KeyReport, MemberState, NodeName, RequestId, Session,
@@ -58,7 +58,8 @@ fn endpoints() -> impl Strategy<Value = Endpoints> {
 }
 
 fn flags() -> impl Strategy<Value = Flags> {
-    prop_oneof![0..8_u32, 0..1_u32 << 20].prop_map(Flags::from_u32)
+    any::<(u32, u16)>()
+        .prop_map(|(bits, steps)| Flags::from_bits(bits, MaxFreeze::from_steps(steps)))
 }
 
 fn a_status() -> impl Strategy<Value = Status> {
@@ -163,7 +164,12 @@ impl Parts {
             }),
             Body::Proof(Proof { nonce, challenge, versions, to: addr }),
             Body::Welcome(Welcome { nonce, is_ready: true, rejection: None }),
-            Body::Refused(RefusalBody { nonce, challenge, code, versions, addr: maybe_addr }),
+            Body::Refused(RefusalBody {
+                step: RefusedStep::Dial(nonce),
+                code,
+                versions,
+                holder: maybe_addr,
+            }),
             Body::Updates(write_updates(&self.updates).into()),
             Body::Echo(token.into()),
             Body::EchoReply(EchoReply { token }),
@@ -307,10 +313,14 @@ proptest! {
     #[test]
     fn wincode_reads_and_writes_the_same_bytes(update in an_update(ANY_NAME), parts in parts()) {
         let varint = wincode::config::Configuration::default().with_varint_encoding();
-        let Endpoints { v4, v6, .. } = update.endpoints;
+        let v6 = SocketAddrV6::new(parts.challenge.0.into(), 4747, 0, 0);
+        let v4 = update.endpoints.v4.unwrap_or(SocketAddrV4::new(parts.number.into(), 4747));
+        let endpoints = Endpoints { v4: Some(v4), v6: Some(v6), ..Endpoints::default() };
+        let update = Update { endpoints, ..update };
         let session = update.session.to_u64().to_be_bytes();
         let name = update.name.as_str().to_owned();
-        let front = (name, v4, v6, session, update.incarnation, update.flags.to_u32());
+        let flags = (update.flags.bits(), update.flags.max_freeze.steps());
+        let front = (name, (3_u8, v4, v6), session, update.incarnation, flags);
         if let Some(cause) = update.cause() {
             let millis = u32::try_from(cause.silence.as_millis()).expect("the silence fits in a u32");
             let reporter = cause.reported_by.as_ref().map(|name| name.as_str().to_owned());
@@ -343,8 +353,9 @@ proptest! {
         let text = parts.name.map(|name| name.as_str().to_owned());
         let hello = Hello { versions, nonce, to, wanted_name, sent_at: nonce.0 };
         same_in_wincode(varint, &hello, &(min, max, nonce.0, to, text, nonce.0));
-        let refusal = RefusalBody { nonce, challenge, code, versions, addr };
-        same_in_wincode(varint, &refusal, &(nonce.0, challenge.0, code, min, max, addr));
+        let step = RefusedStep::HelloAck(challenge);
+        let refusal = RefusalBody { step, code, versions, holder: addr };
+        same_in_wincode(varint, &refusal, &(1_u32, challenge.0, code, min, max, addr));
     }
 
     #[test]

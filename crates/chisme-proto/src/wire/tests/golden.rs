@@ -9,8 +9,8 @@ use crate::types::{Flags, MaxFreeze, NameHash};
 use crate::wire::envelope::{self, Header, Opened, Salt, Sequence};
 use crate::wire::{
     Body, Challenge, Echo, EchoReply, Hello, HelloAck, Introduction, KeyOrder, KeysBody, Kind,
-    LastPublished, Leaving, LeavingAck, Nonce, Notice, Proof, Redial, RefusalBody, Sender, Token,
-    Welcome, pad_to, parse, parse_anonymous,
+    LastPublished, Leaving, LeavingAck, Nonce, Notice, Proof, ReceiverStatus, Redial, RefusalBody,
+    RefusedStep, Sender, Token, Welcome, pad_to, parse, parse_anonymous,
 };
 use crate::{
     ClusterName, Cookie, Endpoints, KeyReport, KeyRing, NodeName, RequestId, Session,
@@ -173,20 +173,21 @@ fn proof_and_welcome() {
 #[test]
 fn refused() {
     let body = RefusalBody {
-        nonce: NONCE,
-        challenge: Challenge([0; 16]),
+        step: RefusedStep::Dial(NONCE),
         code: 3,
         versions: VersionRange { min: 1, max: 2 },
-        addr: Some(addr("10.0.0.8:4747")),
+        holder: Some(addr("10.0.0.8:4747")),
     };
     check_body("refused", &sender(), &Body::Refused(body));
+    let step = RefusedStep::HelloAck(CHALLENGE);
+    let body = RefusalBody { step, code: 1, versions: VERSIONS, holder: None };
+    check_body("refused by the caller", &sender(), &Body::Refused(body));
 }
 
 #[test]
 fn refusal_codes() {
     let codes = [
         RefusalBody::VERSION,
-        2, // Unassigned.
         RefusalBody::NAME_CONFLICT,
         RefusalBody::SESSION_TOO_FAR,
         RefusalBody::FULL,
@@ -221,20 +222,23 @@ fn sender_flags() {
     ] {
         check_body(name, &Sender { flags, ..sender() }, &Body::Lifeline);
     }
-    assert_eq!(Flags::from_u32(0x71), has_record, "unknown flags are ignored");
+    assert_eq!(
+        Flags::from_bits(0x71, MaxFreeze::default()),
+        has_record,
+        "unknown flags are ignored"
+    );
 }
 
 #[test]
 fn echo_and_its_reply() {
-    check_body(
-        "echo",
-        &sender(),
-        &Body::Echo(Echo {
-            token: Token(250),
-            to: Some(([10, 0, 0, 7], 4747).into()),
-            to_exceed: Some(2),
-        }),
-    );
+    for (name, receiver) in [
+        ("echo", ReceiverStatus::Unaccused),
+        ("echo to a suspect", ReceiverStatus::Accused(2)),
+        ("echo to a member that has left", ReceiverStatus::Left),
+    ] {
+        let echo = Echo { token: Token(250), to: Some(addr("10.0.0.7:4747")), receiver };
+        check_body(name, &sender(), &Body::Echo(echo));
+    }
     check_body("echo reply", &sender(), &Body::EchoReply(EchoReply { token: Token(250) }));
 }
 
