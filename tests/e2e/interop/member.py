@@ -36,7 +36,7 @@ REDIAL, REDIAL_ACK = 21, 22
 SYNC = 0x40
 S_SENDER, S_BODY, S_DIGEST, S_PADDING = range(1, 5)
 # Variants of a Sync body.
-DIGEST, BUCKETS, PAGE, NEXT = range(4)
+DIGEST, BUCKETS, PAGE, NEXT, ROWS, QUERY = range(6)
 # foca message types. A foca packet is the body of a Swim datagram.
 PING, ACK, PING_REQ, INDIRECT_PING, INDIRECT_ACK, FORWARDED_ACK, GOSSIP = range(7)
 # `TO` and `FROM` are the two legs of a relayed message. `RELAYED` lists the datagram kinds that can
@@ -278,10 +278,13 @@ class Reader:
             return variant, (fineness, salt, digests)
         if variant == NEXT:
             return variant, (self.buckets(), self.hash(), self.number(16))
+        if variant == ROWS:
+            return variant, self.many(self.row)
+        if variant == QUERY:
+            return variant, (self.hash(), self.number(16))
         if variant != PAGE:
             raise ValueError("bad sync")
-        return variant, (self.buckets(), self.option(self.hash) or b"", self.hash(), self.byte(), self.byte(),
-                         [self.row() for _ in range(self.number(16))])
+        return variant, (self.buckets(), self.option(self.hash) or b"", self.hash(), self.byte(), self.many(self.row))
 
     def many(self, read):
         return [read() for _ in range(self.number(64))]
@@ -516,6 +519,19 @@ class Packet:
     incarnation: int
     receiver: bytes
     statuses: list  # short id, incarnation, ALIVE or SUSPECT
+
+
+def split_page(members):
+    """Returns the members whose rows fit into one short datagram, and the others."""
+    count, size = 0, 0
+    while count < len(members) and size < 500:
+        size += len(members[count].row())
+        count += 1
+    return members[:count], members[count:]
+
+
+def row_list(members):
+    return varint(len(members)) + b"".join(m.row() for m in members)
 
 
 # ---------------------------------------------------------------- records and messages
@@ -1189,27 +1205,33 @@ class Node:
             for n in range(64 << fineness):
                 if ours[n * length:][:length] != theirs[n * length:][:length]:
                     buckets[n // 64] |= 1 << n % 64
-            self.send_pages(peer, source, buckets, b"", END, True, self.rows(buckets, b"", END))
+            self.send_pages(peer, source, buckets, b"")
         elif variant == PAGE:
-            buckets, above, up_to, complete, more, rows = content
-            for update, version, checkpoint in rows:
-                if update.name == self.me.name:
-                    continue
-                self.apply(update, peer)
-                if update.up:
-                    self.transfers.learn(peer, update.id(RECORD, version))
-                    self.transfers.on_checkpoint(peer, update.id(MESSAGE, checkpoint))
-            if complete:  # reply with the rows that the page lacks
-                theirs = {row[0].name: row for row in rows}
-                lacking = [m for m in self.rows(buckets, above, up_to)
-                           if m.name not in theirs or m.is_newer_than(*theirs[m.name])]
-                if lacking:
-                    self.send_pages(peer, source, buckets, above, up_to, False, lacking)
+            buckets, above, up_to, more, rows = content
+            self.apply_rows(peer, rows)
+            theirs = {row[0].name: row for row in rows}
+            self.send_rows(peer, source, [m for m in self.rows(buckets, above, up_to)
+                                          if m.name not in theirs or m.is_newer_than(*theirs[m.name])])
             if more:
                 self.send(SYNC, bytes([NEXT]) + words(buckets) + up_to + varint(MAX_DATAGRAM), peer.session, source)
-        else:
+        elif variant == NEXT:
             buckets, above, _ = content
-            self.send_pages(peer, source, buckets, above, END, True, self.rows(buckets, above, END))
+            self.send_pages(peer, source, buckets, above)
+        elif variant == ROWS:
+            self.apply_rows(peer, content)
+        else:
+            n, buckets = bucket(content[0], 3), [0] * 8
+            buckets[n // 64] = 1 << n % 64
+            self.send_rows(peer, source, self.rows(buckets, b"", END))
+
+    def apply_rows(self, peer, rows):
+        for update, version, checkpoint in rows:
+            if update.name == self.me.name:
+                continue
+            self.apply(update, peer)
+            if update.up:
+                self.transfers.learn(peer, update.id(RECORD, version))
+                self.transfers.on_checkpoint(peer, update.id(MESSAGE, checkpoint))
 
     def rows(self, buckets, above, up_to):
         """Returns the members in this range that are up or have left, sorted by name hash."""
@@ -1221,22 +1243,26 @@ class Node:
             return buckets[n // 64] >> n % 64 & 1 and above < m.hash <= up_to
         return sorted(filter(is_asked_for, told), key=lambda m: m.hash)
 
-    def send_pages(self, peer, source, buckets, above, up_to, complete, rows):
+    def send_pages(self, peer, source, buckets, above):
         """Sends at most 16 pages. If rows remain, the last page tells the peer to send Next."""
+        rows = self.rows(buckets, above, END)
         for n in range(16):
-            page, size = 0, 0
-            while page < len(rows) and size < 500:
-                size += len(rows[page].row())
-                page += 1
-            rest = rows[page:]
-            end = rows[page - 1].hash if rest else up_to
-            more = bool(rest) and complete and n == 15
-            scope = words(buckets) + option(above or None) + end if complete else words([0]) + option(None) + bytes(16)
-            payload = scope + bytes([complete, more]) + varint(page) + b"".join(m.row() for m in rows[:page])
+            page, rows = split_page(rows)
+            end = page[-1].hash if rows else END
+            more = bool(rows) and n == 15
+            payload = words(buckets) + option(above or None) + end + bytes([more]) + row_list(page)
             self.send(SYNC, bytes([PAGE]) + payload, peer.session, source)
-            if not rest:
+            if not rows:
                 break
-            rows, above = rest, end
+            above = end
+
+    def send_rows(self, peer, source, rows):
+        """Sends rows that cover no range, in at most 16 datagrams."""
+        for _ in range(16):
+            if not rows:
+                break
+            part, rows = split_page(rows)
+            self.send(SYNC, bytes([ROWS]) + row_list(part), peer.session, source)
 
     # ------------------------------------------------------------ running
 

@@ -43,12 +43,12 @@ const MANY: usize = 40;
 /// Expected trace hashes, from a release build. They should change only if the protocol or a
 /// scenario's random choices change. In that case, paste in the hashes that the test prints.
 const HASHES: [(&str, u64, u64); 6] = [
-    ("auth-hostile", 1, 0x517c_650f_be33_d6ca),
-    ("clock-step-back", 2, 0x7029_c312_2050_d24f),
-    ("dns-faults", 1, 0xf687_44f2_3f76_8d7a),
-    ("replay-after-restart", 1, 0xfc1d_9094_b100_e1f5),
-    ("split-half-heal", 2, 0xf3c5_f6d7_ddb5_321c),
-    ("swizzle-clog", 1, 0x3109_91ab_ecca_b608),
+    ("auth-hostile", 1, 0x8193_3375_2ed0_7702),
+    ("clock-step-back", 2, 0xd45d_ed6b_5a3d_0f02),
+    ("dns-faults", 1, 0xe6a3_ad03_4422_ccbd),
+    ("replay-after-restart", 1, 0x37a6_c0bb_253b_bea5),
+    ("split-half-heal", 2, 0xddbd_f4d4_d555_60e0),
+    ("swizzle-clog", 1, 0x8755_44e7_341f_c13c),
 ];
 
 /// Returns the paths of the scenario files in the subdirectories of `simulations`, keyed by

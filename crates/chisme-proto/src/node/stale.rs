@@ -11,7 +11,7 @@ use crate::context::Spread;
 use crate::membership::Details;
 use crate::security::{Datagram, Inbound};
 use crate::types::canonical;
-use crate::wire::{Body, Kind, SyncBody, Update, envelope, parse_updates};
+use crate::wire::{Body, Kind, Update, envelope, parse_updates};
 use crate::{MemberState, Rejection};
 
 impl Node {
@@ -50,8 +50,8 @@ impl Node {
                     self.take_leave(update);
                 }
             }
-            Body::Sync(SyncBody::Page(page)) => {
-                for row in &page.rows {
+            Body::Sync(body) => {
+                for row in body.rows() {
                     self.take_leave(&row.update);
                 }
             }

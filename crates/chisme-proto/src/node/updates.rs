@@ -8,7 +8,7 @@ use crate::detector::verifier::{Evidence, is_premature};
 use crate::membership::admission::Verdict;
 use crate::membership::{Entry, Peer};
 use crate::types::Id;
-use crate::wire::{SyncBody, SyncPage, Update, parse_updates};
+use crate::wire::{SyncBody, Update, parse_updates};
 use crate::{DownReason, MemberState, Rejection};
 
 /// How an update reached this node.
@@ -196,14 +196,11 @@ impl Node {
 
     pub(super) fn handle_sync(&mut self, peer: &Peer, body: SyncBody) {
         let Some(from) = self.admit_gossip_sender(peer) else { return };
-        let mut has_changed = false;
-        if let SyncBody::Page(page) = &body {
-            let before = self.members.digests_of_others().all;
-            self.apply_page(page, peer);
-            has_changed = before != self.members.digests_of_others().all;
-            for row in &page.rows {
-                self.handle_progress(row, from);
-            }
+        let before = self.members.digests_of_others().all;
+        self.apply_rows(&body, peer);
+        let has_changed = before != self.members.digests_of_others().all;
+        for row in body.rows() {
+            self.handle_progress(row, from);
         }
         self.run(|components, cx| {
             components.anti_entropy.handle_body(body, from, peer, has_changed, cx)
@@ -211,10 +208,10 @@ impl Node {
         self.apply_mtu();
     }
 
-    /// Applies the updates in an anti-entropy page. A known member's leave is always rebroadcast.
+    /// Applies the updates in an anti-entropy body. A known member's leave is always rebroadcast.
     /// Other new updates are not rebroadcast during a bulk sync, or once the rate limit is reached.
-    fn apply_page(&mut self, page: &SyncPage, by: &Peer) {
-        let mut new_updates = self.members.new_among(page.rows.iter().map(|row| &row.update));
+    fn apply_rows(&mut self, body: &SyncBody, by: &Peer) {
+        let mut new_updates = self.members.new_among(body.rows().iter().map(|row| &row.update));
         new_updates.retain(|update| update.hash() != self.local.hash);
         for update in &new_updates {
             // Probe before reviving a member, since the page's sender may not know about the
@@ -226,11 +223,11 @@ impl Node {
                 // Always rebroadcast a leave: a neighbour that missed it would declare the member
                 // down.
                 MemberState::Left => Spread::Yes,
-                _ => self.components.anti_entropy.spread_of_row(page, new_updates.len(), self.now),
+                _ => self.components.anti_entropy.spread_of_row(body, new_updates.len(), self.now),
             };
             self.handle_update(update, by, Source::Page, spread);
         }
-        for row in &page.rows {
+        for row in body.rows() {
             self.add_further_endpoints(&row.update, Spread::No);
         }
     }

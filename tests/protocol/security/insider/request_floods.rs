@@ -14,6 +14,7 @@ fn transfers_to_forger(cluster: &SimCluster, from: usize, forger: &Forger) -> us
 }
 
 const SYNC: u8 = 0x40;
+const ROWS: u8 = 4;
 
 /// Returns a request for ten of the 15 fragments of n4's record.
 fn ask_for_n4(cluster: &SimCluster) -> Vec<u8> {
@@ -59,13 +60,13 @@ fn empty_page_is_answered_with_missing_members() {
     let is_answered = |cluster: &mut SimCluster, forger: &mut Forger, buckets: &[u8]| {
         let from = cluster.recorded().len();
         // Encode an empty anti-entropy page that covers all name hashes in `buckets`.
-        let page = [&[2], buckets, &[0], &[0xff; 16], &[1, 0, 0]].concat();
+        let page = [&[2], buckets, &[0], &[0xff; 16], &[0, 0]].concat();
         let body = [forger.sender.clone(), section(BODY, &page)].concat();
         let forged = forger.seal(SYNC, &receiver, &body);
         cluster.inject(forger.from, "n0", &forged);
         cluster.run_for(millis(5));
         let mut drawn = cluster.recorded()[from..].iter().filter(|d| d.to == forger.from);
-        drawn.any(|d| d.bytes[1] == SYNC && sections(d)[1][3] == 2)
+        drawn.any(|d| d.bytes[1] == SYNC && sections(d)[1][3] == ROWS)
     };
     // A bucket bitmap of one 64-bit word, with all bits set.
     let all = [&[1, 253][..], &[0xff; 8]].concat();

@@ -14,11 +14,11 @@ use rand::RngExt;
 use crate::context::{Action, Context, MtuSignal, Spread, Timer};
 use crate::limit::{Rate, RateLimiter, TokenBucket};
 use crate::membership::{Entry, Peer, StatusChange};
-use crate::types::{BucketBits, Id, Index, NameHash};
+use crate::types::{BucketBits, BucketSet, Id, Index, NameHash};
 use crate::wire::envelope::MIN_DATAGRAM;
-use crate::wire::{Body, SyncBody, SyncPage};
+use crate::wire::{Body, SyncBody};
 use crate::{DownReason, Instant, Usage};
-use pages::{MAX_POSTPONED, PageRequest, Postponed, ask_about};
+use pages::{MAX_POSTPONED, PageRequest, Postponed, ask_about, contested};
 
 /// The interval between rounds while membership is changing. It doubles after each quiet round.
 const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(200);
@@ -236,7 +236,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Handles an anti-entropy message. For a page, `Node` has already applied the rows, and
+    /// Handles an anti-entropy message. `Node` has already applied its rows, and
     /// `differed` says whether they changed anything.
     pub(crate) fn handle_body(
         &mut self,
@@ -246,6 +246,7 @@ impl AntiEntropy {
         differed: bool,
         cx: &mut Context<'_>,
     ) {
+        self.differed |= differed;
         match body {
             SyncBody::Digest(digest) => {
                 if digest != cx.cluster_digest().to_u64() && self.may_compare(cx) {
@@ -260,24 +261,34 @@ impl AntiEntropy {
                 let request = PageRequest { to: from, addr: peer.from, buckets, longest };
                 self.serve_pages(request, None, cx);
             }
-            SyncBody::Page(page) => self.answer_page(&page, from, peer.from, differed, cx),
+            SyncBody::Page(page) => self.answer_page(&page, from, peer.from, cx),
             SyncBody::Next { buckets, above, longest } => {
                 let request = PageRequest { to: from, addr: peer.from, buckets, longest };
                 self.serve_pages(request, Some(above), cx);
             }
+            SyncBody::Rows(rows) => {
+                let downs = contested(&rows, cx);
+                self.send_corrections(&downs, from, peer.from, cx);
+            }
+            SyncBody::Query { member, longest } => {
+                let buckets = BucketSet::smallest_with(member);
+                self.answer_query(PageRequest { to: from, addr: peer.from, buckets, longest }, cx);
+            }
         }
     }
 
-    /// Decides whether to rebroadcast a change learnt from `page`. `changes` is the total number of
-    /// changes in the page. Each rebroadcast counts towards [`REBROADCAST_RATE`].
+    /// Decides whether to rebroadcast a change learnt from `body`. `changes` is the total number of
+    /// changes in the body. Each rebroadcast counts towards [`REBROADCAST_RATE`].
     pub(crate) fn spread_of_row(
         &mut self,
-        page: &SyncPage,
+        body: &SyncBody,
         changes: usize,
         now: Instant,
     ) -> Spread {
-        let part = page.up_to.distance_from(page.above.unwrap_or_default());
-        if page.complete && changes > BULK_CHANGES_THRESHOLD && part < BULK_RANGE_THRESHOLD {
+        if let SyncBody::Page(page) = body
+            && changes > BULK_CHANGES_THRESHOLD
+            && page.up_to.distance_from(page.above.unwrap_or_default()) < BULK_RANGE_THRESHOLD
+        {
             // Don't rebroadcast during a bulk sync. This node is only catching up on members that
             // the rest of the cluster already knows.
             return Spread::No;

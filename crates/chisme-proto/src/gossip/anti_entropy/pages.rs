@@ -1,6 +1,6 @@
 //! Sends and answers anti-entropy pages, which list the members in a set of buckets.
 //!
-//! A complete page lists every member in its hash range, so the receiver can reply with any that
+//! A page lists every member in its hash range, so the receiver can reply with any that
 //! the sender is missing. The sender transmits a window of pages, then waits to be asked for more.
 
 use std::collections::BTreeMap;
@@ -23,8 +23,8 @@ const PAGE_WINDOW: usize = 16;
 const MAX_PAGE_ROWS: usize = MAX_BODY / MIN_UPDATE_LEN;
 
 /// An upper bound on the page header length, excluding the bucket set: the kind, `above`, `up_to`,
-/// two flags and some slack.
-const PAGE_HEADER_LEN: usize = 1 + 17 + 16 + 2 + 3;
+/// a flag and some slack.
+const PAGE_HEADER_LEN: usize = 1 + 17 + 16 + 1 + 3;
 
 /// A member's request for pages.
 #[derive(Clone, Copy, Debug)]
@@ -70,9 +70,6 @@ impl AntiEntropy {
             }
             return;
         }
-        if is_about_one_member(above) {
-            send_rows(to, &forgotten(buckets, cx), above, cx);
-        }
         for n in 1..=PAGE_WINDOW {
             let mut rows = rows(buckets, above, NameHash::MAX, MAX_PAGE_ROWS + 1, cx, |row| {
                 !is_hearsay(row, cx)
@@ -90,11 +87,10 @@ impl AntiEntropy {
                 buckets,
                 above,
                 up_to,
-                complete: true,
                 waits_for_request: !is_last && !sends_another,
                 rows,
             };
-            send_page(to, page, cx);
+            send_page(to, SyncBody::Page(page), cx);
             if !sends_another {
                 return;
             }
@@ -118,30 +114,45 @@ impl AntiEntropy {
         }
     }
 
+    /// Answers a `Query` with the rows of the smallest bucket that contains its member. Members
+    /// often leave together, so the others in that bucket are worth their few bytes.
+    pub(super) fn answer_query(&mut self, request: PageRequest, cx: &mut Context<'_>) {
+        let PageRequest { to, addr, buckets, longest } = request;
+        if !self.pages.allow(addr, cx.now) {
+            cx.counters.sync_limited += 1;
+            return;
+        }
+        let most = PAGE_WINDOW * MAX_PAGE_ROWS;
+        let mut answer = rows(buckets, None, NameHash::MAX, most, cx, |row| !is_hearsay(row, cx));
+        answer.extend(forgotten(buckets, cx));
+        send_rows(to, &answer, usize::from(longest).clamp(MIN_DATAGRAM, cx.local.mtu), cx);
+    }
+
+    /// Sends the rows that a peer has lacked or got wrong, if there are any.
+    pub(super) fn send_corrections(
+        &mut self,
+        rows: &[SyncRow],
+        to: Id,
+        addr: SocketAddr,
+        cx: &mut Context<'_>,
+    ) {
+        if !rows.is_empty() && self.pages.allow(addr, cx.now) {
+            send_rows(to, rows, cx.local.mtu, cx);
+        }
+    }
+
     /// Answers a page after its rows have been applied.
     pub(super) fn answer_page(
         &mut self,
         page: &SyncPage,
         from: Id,
         addr: SocketAddr,
-        differed: bool,
         cx: &mut Context<'_>,
     ) {
-        self.differed |= differed;
-        let downs = contested(page, cx);
-        // A page about one member is short, and must not hide the loss of long pages.
-        if !is_about_one_member(page.above) {
-            self.track_comparison(page, from, &downs, cx);
-        }
-        if !downs.is_empty() && self.pages.allow(addr, cx.now) {
-            send_rows(from, &downs, None, cx);
-        }
-        if page.complete {
-            let lacking = lacking(page, cx);
-            if !lacking.is_empty() && self.pages.allow(addr, cx.now) {
-                send_rows(from, &lacking, None, cx);
-            }
-        }
+        let downs = contested(&page.rows, cx);
+        self.track_comparison(page, from, &downs, cx);
+        self.send_corrections(&downs, from, addr, cx);
+        self.send_corrections(&lacking(page, cx), from, addr, cx);
         if page.waits_for_request {
             let longest = u16::try_from(cx.local.mtu).unwrap_or(u16::MAX);
             let next = SyncBody::Next { buckets: page.buckets, above: page.up_to, longest };
@@ -160,13 +171,11 @@ impl AntiEntropy {
     ) {
         self.unanswered_since = None;
         cx.act(Action::Mtu(MtuSignal::PageReceived));
-        if page.complete {
-            self.check_order(page, from, cx);
-        }
+        self.check_order(page, from, cx);
         // The member list may still be incomplete if the table had no room for some rows, or if
         // contested members have yet to answer a probe.
         self.is_gap_free &= cx.members.has_room_for_unverified() && contested.is_empty();
-        if self.is_gap_free && page.complete && page.up_to == NameHash::MAX {
+        if self.is_gap_free && page.up_to == NameHash::MAX {
             cx.act(Action::Readiness(Evidence::ListComplete));
         }
     }
@@ -186,21 +195,13 @@ impl AntiEntropy {
     }
 }
 
-/// Asks the peer `to` for the page that covers `member`.
+/// Asks the peer `to` what it knows about `member`.
 ///
 /// Digests only say who is up. So comparing them does not reveal that this node has missed a
 /// suspect's refutation, or that a down member has left or was removed by a user.
 pub(super) fn ask_about(member: &Entry, to: Id, cx: &mut Context<'_>) {
-    let buckets = BucketSet::smallest_with(member.hash());
-    let above = NameHash::default();
     let longest = u16::try_from(cx.local.mtu).unwrap_or(u16::MAX);
-    cx.send_to(to, Body::Sync(SyncBody::Next { buckets, above, longest }));
-}
-
-/// Returns whether a range that starts `above` a hash comes from [`ask_about`]. No other request
-/// starts above zero.
-fn is_about_one_member(above: Option<NameHash>) -> bool {
-    above == Some(NameHash::default())
+    cx.send_to(to, Body::Sync(SyncBody::Query { member: member.hash(), longest }));
 }
 
 /// Returns rows for the members in `buckets` that a user has removed.
@@ -219,15 +220,15 @@ fn forgotten(buckets: BucketSet, cx: &Context<'_>) -> Vec<SyncRow> {
     rows
 }
 
-/// Returns rows for the members that `page` lists as up but this node considers down.
+/// Returns rows for the members that a peer's `rows` list as up but this node considers down.
 ///
 /// Either side may be wrong, so both probe these members. This node does so immediately, and the
-/// page's sender does so when it receives the rows.
-fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
+/// peer does so when it receives the result.
+pub(super) fn contested(rows: &[SyncRow], cx: &mut Context<'_>) -> Vec<SyncRow> {
     let mut downs = Vec::new();
-    for SyncRow { update, .. } in &page.rows {
+    for SyncRow { update, .. } in rows {
         let Some(entry) = cx.members.find(update.hash()) else { continue };
-        // If a newer process is down, so is the older one that the page lists.
+        // If a newer process is down, so is the older one that the peer lists.
         if entry.id().session < update.session {
             continue;
         }
@@ -243,18 +244,18 @@ fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
     downs
 }
 
-/// Sends `rows` in at most [`PAGE_WINDOW`] partial pages, which count as a single page for rate
-/// limiting. `above` marks the pages that [are about one member](is_about_one_member).
-fn send_rows(to: Id, rows: &[SyncRow], above: Option<NameHash>, cx: &mut Context<'_>) {
-    let room = room_for_rows(&BucketSet::default(), cx.local.mtu, cx);
-    for on_page in pack(rows, room).take(PAGE_WINDOW) {
-        send_page(to, SyncPage { above, rows: on_page.to_vec(), ..SyncPage::default() }, cx);
+/// Sends `rows` in at most [`PAGE_WINDOW`] datagrams of `longest` bytes, which count as a single
+/// page for rate limiting.
+fn send_rows(to: Id, rows: &[SyncRow], longest: usize, cx: &mut Context<'_>) {
+    // One byte says that the body is a list of rows.
+    for part in pack(rows, cx.local.room_in(longest) - 1).take(PAGE_WINDOW) {
+        send_page(to, SyncBody::Rows(part.to_vec()), cx);
     }
 }
 
-fn send_page(to: Id, page: SyncPage, cx: &mut Context<'_>) {
+fn send_page(to: Id, body: SyncBody, cx: &mut Context<'_>) {
     cx.counters.sync_pages_sent += 1;
-    cx.send_to(to, Body::Sync(SyncBody::Page(page)));
+    cx.send_to(to, Body::Sync(body));
 }
 
 /// Returns the number of bytes available for rows in a datagram of `longest` bytes.

@@ -21,19 +21,23 @@ pub(crate) enum SyncBody {
         above: NameHash,
         longest: u16,
     },
+    /// Rows that cover no range of names: what a page has lacked, or the answer to a `Query`.
+    Rows(Vec<SyncRow>),
+    /// Asks what the receiver knows about `member`, in datagrams of at most `longest` bytes.
+    Query {
+        member: NameHash,
+        longest: u16,
+    },
 }
 
-/// A page of the sender's member table, covering the members in `buckets` whose name hashes lie in
-/// `(above, up_to]`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, BorrowDecode)]
+/// A page of the sender's member table. It lists every member in `buckets` whose name hash lies in
+/// `(above, up_to]`, so the sender does not know any other member in that range.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct SyncPage {
     pub(crate) buckets: BucketSet,
     pub(crate) above: Option<NameHash>,
     pub(crate) up_to: NameHash,
-    /// Whether `rows` lists every member the sender knows in this range. If so, any unlisted member
-    /// in the range is unknown to the sender.
-    pub(crate) complete: bool,
     /// Whether the sender waits for a `Next` request before sending more pages.
     pub(crate) waits_for_request: bool,
     pub(crate) rows: Vec<SyncRow>,
@@ -55,8 +59,15 @@ impl SyncRow {
 }
 
 impl SyncBody {
+    /// Returns the rows that the body carries, if any.
+    pub(crate) fn rows(&self) -> &[SyncRow] {
+        match self {
+            Self::Page(SyncPage { rows, .. }) | Self::Rows(rows) => rows,
+            Self::Digest(_) | Self::Buckets(..) | Self::Next { .. } | Self::Query { .. } => &[],
+        }
+    }
+
     pub(super) fn is_valid(&self) -> bool {
-        let Self::Page(page) = self else { return true };
-        page.rows.iter().all(SyncRow::is_valid)
+        self.rows().iter().all(SyncRow::is_valid)
     }
 }

@@ -27,12 +27,11 @@ fn some_buckets() -> impl Strategy<Value = BucketSet> {
 
 fn a_page() -> impl Strategy<Value = SyncPage> {
     let range = (some_buckets(), option::of(a_hash()), a_hash());
-    (any::<(bool, bool)>(), range, vec(a_row(), 0..6)).prop_map(
-        |((complete, waits_for_request), (buckets, above, up_to), rows)| SyncPage {
+    (any::<bool>(), range, vec(a_row(), 0..6)).prop_map(
+        |(waits_for_request, (buckets, above, up_to), rows)| SyncPage {
             buckets,
             above,
             up_to,
-            complete,
             waits_for_request,
             rows,
         },
@@ -50,11 +49,13 @@ fn a_body() -> impl Strategy<Value = SyncBody> {
         any::<u64>().prop_map(SyncBody::Digest),
         digests,
         a_page().prop_map(SyncBody::Page),
-        next
+        next,
+        vec(a_row(), 0..6).prop_map(SyncBody::Rows),
+        (a_hash(), any::<u16>()).prop_map(|(member, longest)| SyncBody::Query { member, longest }),
     ]
 }
 
-fn written(body: &SyncBody) -> Vec<u8> {
+pub(super) fn written(body: &SyncBody) -> Vec<u8> {
     let mut datagram = Vec::new();
     Body::Sync(body.clone()).append_to(&sender(), &mut datagram);
     datagram
@@ -84,11 +85,11 @@ proptest! {
             datagram.truncate(cut.index(datagram.len()));
         }
         if let Ok(parsed) = parse(Kind::Sync, &datagram)
-            && let Body::Sync(SyncBody::Page(page)) = parsed.body
+            && let Body::Sync(body) = parsed.body
         {
             // A corrupted count must not yield more rows than the datagram could hold.
-            assert!(page.rows.len() * 21 <= datagram.len());
-            assert!(page.rows.iter().all(|row| row.update.is_valid()));
+            assert!(body.rows().len() * 21 <= datagram.len());
+            assert!(body.rows().iter().all(|row| row.update.is_valid()));
         }
     }
 }

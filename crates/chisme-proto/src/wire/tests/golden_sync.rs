@@ -1,5 +1,6 @@
 //! Golden vectors of Sync bodies, in `golden_sync.txt`.
 
+use super::fuzz_sync::written;
 use super::golden::{addr, check, check_body_in, hex, sender};
 use crate::types::{BucketBits, BucketSet, Digests, NameHash, Progress, Status};
 use crate::wire::envelope::HEADER_LEN;
@@ -84,7 +85,6 @@ fn page() {
         buckets: first_and_last(),
         above: Some(NameHash::from_bytes([1; 16])),
         up_to: NameHash::MAX,
-        complete: true,
         waits_for_request: false,
         rows: (vec![
             SyncRow {
@@ -95,6 +95,13 @@ fn page() {
         ]),
     };
     check_body("sync: page", SyncBody::Page(page));
+}
+
+#[test]
+fn query_and_rows() {
+    let answer = row("n2@host", 3, MemberState::Left);
+    check_body("sync: query", SyncBody::Query { member: answer.update.hash(), longest: 1_232 });
+    check_body("sync: rows", SyncBody::Rows(vec![answer]));
 }
 
 /// The digest formula is part of the wire protocol.
@@ -133,7 +140,8 @@ fn page_with_invalid_row_is_malformed() {
         ..row("n2@host", 0, MemberState::Alive)
     };
     for bad in [nowhere, too_high] {
-        assert!(parse(Kind::Sync, &page_with(bad)).is_err());
+        assert!(parse(Kind::Sync, &page_with(bad.clone())).is_err());
+        assert!(parse(Kind::Sync, &written(&SyncBody::Rows(vec![bad]))).is_err());
     }
 
     let mut datagram = page_with(row("n2@host", 0, MemberState::Left));
@@ -152,11 +160,8 @@ fn page_with(row: SyncRow) -> Vec<u8> {
         buckets: first_and_last(),
         above: None,
         up_to: NameHash::default(),
-        complete: false,
         waits_for_request: false,
         rows: vec![row],
     };
-    let mut datagram = Vec::new();
-    Body::Sync(SyncBody::Page(page)).append_to(&sender(), &mut datagram);
-    datagram
+    written(&SyncBody::Page(page))
 }
