@@ -107,10 +107,10 @@ impl Offer<'_> {
     }
 
     fn is_at_members_address(&self) -> bool {
-        let Some(service) = self.service else { return true };
-        let Ok(ip) = service.address.parse::<IpAddr>() else {
-            return service.address.is_empty() || service.address == self.name.host();
-        };
-        ip.to_canonical().is_unspecified() || self.endpoints.all().any(|addr| addr.ip() == ip)
+        let Some(address) = self.service.and_then(Service::address) else { return true };
+        match address.parse::<IpAddr>() {
+            Ok(ip) => self.endpoints.all().any(|addr| addr.ip() == ip),
+            Err(_) => address == self.name.host(),
+        }
     }
 }

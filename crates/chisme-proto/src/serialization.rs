@@ -9,8 +9,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use zeroize::Zeroizing;
 
 use crate::{
-    Cookie, DownReason, Encryption, KeyId, MemberState, NodeName, NodeState, Reachability, Service,
-    ServiceStatus, Session, Tags, Term,
+    AgentDetails, Cookie, DownReason, Encryption, KeyId, Location, MemberState, NodeAddresses,
+    NodeName, NodeState, Reachability, Service, ServiceStatus, Session, Tags, Term,
 };
 
 /// Implements serde's traits through `Display` and `FromStr`.
@@ -36,6 +36,7 @@ as_text!(
     KeyId,
     MemberState,
     NodeName,
+    NodeAddresses,
     NodeState,
     Reachability,
     ServiceStatus
@@ -106,11 +107,15 @@ struct StoredService {
     id: Option<String>,
     port: u16,
     address: Option<String>,
+    /// Which of the member's addresses the service uses, if it has no `address`.
+    #[serde(default)]
+    node_addresses: NodeAddresses,
     #[serde(default)]
     tags: Vec<String>,
     version: Option<String>,
     #[serde(default)]
     status: ServiceStatus,
+    reason: Option<String>,
     weight: Option<u16>,
     #[serde(default)]
     metadata: Tags,
@@ -123,9 +128,11 @@ impl Serialize for Service {
             id: Some(self.id.clone()),
             port: self.port,
             address: self.address().map(str::to_owned),
+            node_addresses: self.location.node_addresses().unwrap_or_default(),
             tags: self.tags.clone(),
             version: self.version().map(str::to_owned),
             status: self.status,
+            reason: self.reason().map(str::to_owned),
             weight: Some(self.weight),
             metadata: self.metadata.clone(),
         };
@@ -137,14 +144,20 @@ impl<'de> Deserialize<'de> for Service {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let stored = StoredService::deserialize(deserializer)?;
         let default = Self::new(&stored.name, stored.port);
+        let location = match &stored.address {
+            Some(address) => Location::of_address(address),
+            None => Location::Node(stored.node_addresses),
+        };
+        let reason = stored.reason.map(String::into_boxed_str);
         Ok(Self {
             id: stored.id.unwrap_or(default.id),
-            address: stored.address.unwrap_or(default.address),
+            location,
             tags: stored.tags,
             version: stored.version.unwrap_or(default.version),
             status: stored.status,
             weight: stored.weight.unwrap_or(default.weight),
             metadata: stored.metadata,
+            agent: AgentDetails { reason, ..AgentDetails::default() },
             ..default
         })
     }

@@ -78,6 +78,50 @@ fn checks_survive_an_agent_crash() {
 }
 
 #[test]
+fn agent_keeps_its_own_fields_apart_from_metadata_and_tags() {
+    let loopback = Loopback::new();
+    let (_reader, reader) = agent(&loopback, 1, &[]);
+    let (host, owner) = agent(&loopback, 2, &["--http-write", "true"]);
+    let metadata = json!({ "check": "daily", "consul.TaggedAddresses": "mine" });
+    let mut service = web(&json!({ "TTL": "10m" }));
+    service["Meta"] = metadata.clone();
+    put(&owner, "service/register", &service);
+    put(&owner, "check/warn/service:web-1", &Value::Null);
+    let native = || reader.get("/v1/instances/web").json()[0]["service"].clone();
+    until("the warning has arrived", || native()["status"] == "warning");
+    assert_eq!(native()["metadata"], metadata);
+    assert_eq!(native()["reason"], "service:web-1: warning");
+    assert_eq!(
+        (&native()["address"], &native()["node_addresses"]),
+        (&Value::Null, &json!("first"))
+    );
+
+    let consul = || reader.get("/v1/health/service/web").json()[0].clone();
+    assert_eq!(consul()["Service"]["Meta"], metadata);
+    host.run(&["tags", "set", "chisme.maintenance=mine"]).expect_success();
+    until("the tag has arrived", || consul()["Node"]["Meta"]["chisme.maintenance"] == "mine");
+    assert!(!consul()["Checks"].to_string().contains("_node_maintenance"));
+}
+
+#[test]
+fn fields_that_only_consul_has_survive_an_agent_crash() {
+    let fixture = AgentFixture::new();
+    let mut agent = fixture.start(&[]);
+    let tagged = json!({ "wan": { "Address": "192.0.2.7", "Port": 443 } });
+    let service =
+        json!({ "Name": "web", "Port": 80, "TaggedAddresses": tagged, "EnableTagOverride": true });
+    put(&Api::of(fixture.path()), "service/register", &service);
+
+    agent.kill();
+    let _agent = fixture.start(&[]);
+    let api = Api::of(fixture.path());
+    let consul = &api.get("/v1/agent/services").json()["web"];
+    assert_eq!((&consul["TaggedAddresses"], &consul["EnableTagOverride"]), (&tagged, &json!(true)));
+    let native = &api.get("/v1/instances/web").json()[0]["service"];
+    assert_eq!((&native["metadata"], &native["node_addresses"]), (&json!({}), &json!("first")));
+}
+
+#[test]
 fn writes_and_scripts_are_refused_where_they_are_not_allowed() {
     let loopback = Loopback::new();
     let (_first, read_only) = agent(&loopback, 1, &[]);

@@ -86,7 +86,7 @@ fn expect_status(api: &Api, id: &str, status: &str, reason: &str) {
         let rows = api.get("/v1/services").json();
         let mut services = rows.as_array().expect("a list").iter().map(|row| &row["service"]);
         let Some(service) = services.find(|service| service["id"] == id) else { return false };
-        let found = service["metadata"]["check"].as_str().unwrap_or_default();
+        let found = service["reason"].as_str().unwrap_or_default();
         service["status"] == status && found.contains(reason)
     });
 }

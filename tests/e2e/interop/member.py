@@ -68,7 +68,9 @@ MAX_MEMBERS, MAX_HELLOS = 65536, 16384
 PROBE_PERIOD, SUSPICION, TICK = 1.0, 2.25, 0.2
 END = b"\xff" * 16                # the upper bound of the last Sync page
 FRAGMENT, MAX_BITMAP = 272, 35
-MAX_CONTENT = {RECORD: 75264, MESSAGE: 16385, DELTA: 75264}
+MAX_CONTENT = {RECORD: 75776, MESSAGE: 16385, DELTA: 75776}
+NOTHING_ELSE = bytes(4)           # ends a record: no services, maintenance, candidacies or addresses
+OWN_ADDRESS = 4                   # the location of a service that is followed by an address
 MAX_ANSWER = 64                   # fragments that this member requests at a time
 MAX_KEPT = 1024                   # cap on stored messages, and on partial reassemblies
 MAX_REQUESTS = 16                 # message requests per sender per tick
@@ -328,11 +330,15 @@ class Reader:
     def service(self):
         """Reads a service and returns its name, version, port, status, weight and metadata.
 
-        The service's id, address and tags are discarded.
+        The other fields are discarded. The length in front says where the service ends.
         """
-        service = self.text(), self.text(), self.number(16), self.byte(), self.number(16), self.tags()
-        self.text(), self.text(), self.many(self.text)
-        return service
+        fields = Reader(self.take(self.number(32)))
+        name, _id = fields.text(), fields.option(fields.text)
+        if fields.byte() == OWN_ADDRESS:
+            fields.text()
+        port, status, weight, version = fields.number(16), fields.byte(), fields.number(16), fields.text()
+        fields.many(fields.text)
+        return name, version, port, status, weight, fields.tags()
 
 
 # The body parser for each datagram kind. Bodies of other kinds are skipped.
@@ -572,7 +578,7 @@ class Transfers:
         self.node, self.to_publish = node, messages
         if tags:
             pairs = b"".join(text(key) + text(value) for key, value in sorted(tags.items()))
-            node.me.published.record, node.me.published.version = varint(len(tags)) + pairs + varint(0), 1
+            node.me.published.record, node.me.published.version = varint(len(tags)) + pairs + NOTHING_ELSE, 1
             node.me.flags |= HAS_RECORD
         self.kept = OrderedDict()        # id -> message content
         self.incomplete = OrderedDict()  # id -> {index: fragment bytes}

@@ -199,7 +199,7 @@ async fn full_record_leaves_room_for_all_candidacies() {
     let peer = node("b", network.host("b")).start().await.expect("start the node");
     let mut registrations = Vec::new();
     for key in ["1", "2", "3", "4"] {
-        let service = Service::new(key, 1).with_metadata("filler", &"x".repeat(16_358));
+        let service = Service::new(key, 1).with_metadata("filler", &"x".repeat(16_354));
         registrations.push(cluster.register(service).await.expect("the service just fits"));
     }
     let mut candidacies = Vec::new();

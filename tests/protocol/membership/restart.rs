@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr};
 
-use chisme_proto::{Instant, RESTART_GRACE, Record, Service, mark_as_outliving};
+use chisme_proto::{Instant, RESTART_GRACE, Record, Service, agent_details_mut};
 use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::Scenario;
 use chisme_sim::{SimCluster, few_seeds, millis, run, secs};
@@ -251,7 +251,8 @@ fn with_an_agent_as_seed(nodes: u16, seed: u64) -> SimCluster {
         let ipv6 = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, number);
         cluster.setup(label).addresses.push(SocketAddr::from((ipv6, 4747)));
     }
-    let service = mark_as_outliving(Service::new("web", 80));
+    let mut service = Service::new("web", 80);
+    agent_details_mut(&mut service).outlives_node = true;
     cluster.setup("n0").config.record = Record::default().with_service(service);
     cluster.set_seed_nodes(&["n0"]);
     for label in &labels {

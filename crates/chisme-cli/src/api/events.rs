@@ -47,7 +47,8 @@ pub(crate) struct EventLine {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Change))]
 pub(crate) struct ChangeRow {
-    /// `tag`, `service`, `addresses`, `leader`, `candidate`, `other` or `more`. The list may grow.
+    /// `tag`, `service`, `maintenance`, `addresses`, `leader`, `candidate`, `other` or `more`. The
+    /// list may grow.
     pub(crate) kind: String,
     /// The key of the tag, the ID of the service, or the name of the job.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -65,6 +66,7 @@ impl ChangeRow {
             match change {
                 Change::Tag { key, .. } => rows.push(Self::new("tag", key, change)),
                 Change::Service { id, .. } => rows.push(Self::new("service", id, change)),
+                Change::Maintenance { .. } => rows.push(Self::new("maintenance", "", change)),
                 Change::Addresses => rows.push(Self::new("addresses", "", change)),
                 Change::Candidacies if !elections.is_empty() => rows.append(&mut elections),
                 _ => rows.push(Self::new("other", "", change)),

@@ -94,3 +94,8 @@ pub(crate) mod duration {
         }
     }
 }
+
+/// Describes maintenance for people. The reason may be empty.
+pub(crate) fn describe_maintenance(reason: &str) -> String {
+    if reason.is_empty() { "maintenance".to_owned() } else { format!("maintenance: {reason}") }
+}

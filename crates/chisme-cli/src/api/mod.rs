@@ -13,7 +13,6 @@ pub(crate) mod json;
 pub(crate) mod json_lines;
 pub(crate) mod keys;
 pub(crate) mod leaders;
-pub(crate) mod maintenance;
 pub(crate) mod member_names;
 pub(crate) mod members;
 pub(crate) mod messages;

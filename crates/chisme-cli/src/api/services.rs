@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chisme::{Service, ServiceStatus};
+use chisme_proto::{Location, NodeAddresses, location};
 use serde::{Deserialize, Serialize};
 
 use super::formats::as_text;
 use super::health_check::CheckPlan;
-
-/// The service metadata key under which a check's failure reason is published.
-pub(crate) const FAILURE_KEY: &str = "check";
 
 /// A service to register: the body of `PUT /v1/services/{name}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +24,8 @@ pub(crate) struct ServiceSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) id: Option<String>,
-    /// An IP address or a host name. Default: the addresses of the node.
+    /// An IP address or a host name. Default: the addresses of the node. `0.0.0.0` and `::` select
+    /// the node's IPv4 or IPv6 address.
     #[serde(default)]
     pub(crate) address: String,
     /// Tags for filtering in DNS and the Consul API.
@@ -79,10 +78,16 @@ const fn one() -> u16 {
 impl ServiceSpec {
     /// Creates a registration request for `service`, with no lease or checks.
     pub(crate) fn of(service: &Service) -> Self {
+        let address = match location(service) {
+            Location::Own(address) => address,
+            Location::Node(NodeAddresses::Ipv4) => "0.0.0.0",
+            Location::Node(NodeAddresses::Ipv6) => "::",
+            Location::Node(NodeAddresses::All | NodeAddresses::First) => "",
+        };
         Self {
             name: Some(service.name().to_owned()),
             id: Some(service.id().to_owned()),
-            address: service.address().unwrap_or_default().to_owned(),
+            address: address.to_owned(),
             tags: service.tags().to_vec(),
             port: service.port(),
             version: service.version().unwrap_or_default().to_owned(),
@@ -111,22 +116,6 @@ impl ServiceSpec {
             .with_tags(&self.tags);
         service.metadata_mut().extend(&self.metadata);
         service
-    }
-}
-
-/// Serializes a service as a [`ServiceSpec`], for `#[serde(with = "as_spec")]`.
-pub(crate) mod as_spec {
-    use chisme::Service;
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    use super::ServiceSpec;
-
-    pub(crate) fn serialize<S: Serializer>(service: &Service, to: S) -> Result<S::Ok, S::Error> {
-        ServiceSpec::of(service).serialize(to)
-    }
-
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Service, D::Error> {
-        Ok(ServiceSpec::deserialize(from)?.service(""))
     }
 }
 

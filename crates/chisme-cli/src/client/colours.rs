@@ -4,8 +4,6 @@ use chisme::{Member, MemberState, Reachability};
 use chisme_terminal::{Cell, Colour};
 
 use crate::api::events::EventKind;
-use crate::api::maintenance;
-
 /// Returns a table cell with a member's state. The cell also notes if the member is busy or
 /// unreachable, or if its record is unknown.
 pub(crate) fn member_state(member: &Member) -> Cell {
@@ -19,7 +17,7 @@ pub(crate) fn member_state(member: &Member) -> Cell {
     if member.state.is_up() && !member.is_record_known {
         return Cell::new(format!("{name}, services unknown"), Some(Colour::Yellow));
     }
-    if member.state == MemberState::Alive && maintenance::reason(member).is_some() {
+    if member.state == MemberState::Alive && member.maintenance().is_some() {
         return Cell::new(name, Some(Colour::Grey));
     }
     state(name)

@@ -1,17 +1,15 @@
 //! Renders the member and service tables for `members`, `services`, `instances` and `watch`.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use chisme::internal::MemberExt;
 use chisme::{Instance, Member, MemberState, ServiceStatus};
-use chisme_proto::is_unchecked;
+use chisme_proto::agent_details;
 use chisme_terminal::Table;
 use rustix::termios::tcgetwinsize;
 
 use super::colours;
-use crate::api::maintenance;
-use crate::api::services::FAILURE_KEY;
+use crate::api::formats::describe_maintenance;
 
 /// Whether the member table has a TAGS column.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,9 +36,9 @@ pub(super) fn member_table(
         let addrs: Vec<String> = member.addrs().map(|addr| addr.to_string()).collect();
         let mut reasons = Vec::new();
         reasons.extend(member.down_cause.as_ref().map(ToString::to_string));
-        reasons.extend(maintenance::reason(member).map(maintenance::describe));
+        reasons.extend(member.maintenance().map(describe_maintenance));
         let tags = match tags {
-            Tags::Shown => pairs(&maintenance::other_tags(member)).join(","),
+            Tags::Shown => pairs(member.tags()).join(","),
             Tags::Hidden => String::new(),
         };
         table.add_row([
@@ -67,7 +65,7 @@ pub(super) fn render(table: Table, movable: &[&str]) -> String {
     }
 }
 
-fn pairs(map: &BTreeMap<String, String>) -> Vec<String> {
+fn pairs(map: &chisme::Tags) -> Vec<String> {
     map.iter().map(|(key, value)| format!("{key}={value}")).collect()
 }
 
@@ -117,10 +115,6 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
         if service.id() != service.name() {
             name += &format!(" ({})", service.id());
         }
-        let mut metadata = service.metadata().to_map();
-        if service.status() != ServiceStatus::Running {
-            metadata.remove(FAILURE_KEY);
-        }
         let weight = if has_weights { service.weight().to_string() } else { String::new() };
         table.add_row([
             name.into(),
@@ -131,7 +125,7 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
             service.version().unwrap_or_default().into(),
             weight.into(),
             service.tags().join(",").into(),
-            pairs(&metadata).join(" ").into(),
+            pairs(service.metadata()).join(" ").into(),
         ]);
     }
     render(table, &["METADATA", "TAGS", "VERSION", "REASON"])
@@ -141,9 +135,9 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
 fn reasons(Instance { member, service, .. }: &Instance) -> Vec<String> {
     let mut reasons = Vec::new();
     if service.status() != ServiceStatus::Running {
-        reasons.extend(service.metadata().get(FAILURE_KEY).map(str::to_owned));
-        reasons.extend(maintenance::reason(member).map(maintenance::describe));
-    } else if is_unchecked(service) {
+        reasons.extend(service.reason().map(str::to_owned));
+        reasons.extend(member.maintenance().map(describe_maintenance));
+    } else if agent_details(service).is_unchecked {
         reasons.push("no check".to_owned());
     }
     reasons

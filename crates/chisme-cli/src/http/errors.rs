@@ -55,9 +55,7 @@ const fn status_of(refusal: &Refusal) -> StatusCode {
         Refusal::UnknownCheck(_) | Refusal::Record(RecordError::NotRegistered(_)) => {
             StatusCode::NOT_FOUND
         }
-        Refusal::NoTtl(_) | Refusal::TooManyChecks | Refusal::ReservedTag => {
-            StatusCode::BAD_REQUEST
-        }
+        Refusal::NoTtl(_) | Refusal::TooManyChecks => StatusCode::BAD_REQUEST,
         Refusal::Leaving => StatusCode::SERVICE_UNAVAILABLE,
         Refusal::Record(_) => StatusCode::UNPROCESSABLE_ENTITY,
     }

@@ -13,7 +13,6 @@ use super::json_list::list;
 use super::openapi::responses::Unavailable;
 use super::service_entries::by_service;
 use crate::agent::catalog::Listing;
-use crate::api::maintenance;
 
 /// The prefix of every label. Prometheus drops labels that start with `__` after relabeling, so
 /// changing a tag does not start a new time series unless the user has chosen to keep its label.
@@ -84,8 +83,8 @@ impl TargetGroup {
             (format!("{LABEL_PREFIX}status"), service.status().to_string()),
             (format!("{LABEL_PREFIX}version"), service.version().unwrap_or_default().to_owned()),
         ]);
-        for (key, value) in maintenance::other_tags(&member) {
-            labels.insert(label("tag", &key), value);
+        for (key, value) in member.tags() {
+            labels.insert(label("tag", key), value.to_owned());
         }
         for (key, value) in service.metadata() {
             labels.insert(label("metadata", key), value.to_owned());

@@ -5,6 +5,7 @@ use std::hash::{Hash, Hasher};
 use chisme::internal::{MemberExt, SnapshotExt};
 use chisme::select::{self, Preference};
 use chisme::{Instance, MemberState, ServiceStatus, Snapshot};
+use chisme_proto::{agent_details, location};
 
 /// An instance in the catalog, in any status.
 #[derive(Clone, Copy, Debug)]
@@ -107,16 +108,20 @@ impl Hash for Entry<'_> {
             ip.hash(state);
         }
         member.tags().hash(state);
+        member.maintenance().hash(state);
         member.state.is_up().hash(state);
         service.name().hash(state);
         service.id().hash(state);
-        service.address().hash(state);
+        location(service).hash(state);
         service.tags().hash(state);
         service.version().hash(state);
         service.port().hash(state);
         service.status().hash(state);
         service.weight().hash(state);
         service.metadata().hash(state);
+        service.reason().hash(state);
+        agent_details(service).tagged_addresses.hash(state);
+        agent_details(service).enable_tag_override.hash(state);
     }
 }
 

@@ -110,13 +110,7 @@ pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -
     for seed in seed_setting::names(&settings.seeds) {
         builder = builder.seed(&seed);
     }
-    for (key, value) in &record.tags {
-        builder = builder.tag(key, value);
-    }
-    for service in record.services.values() {
-        builder = builder.service(service.clone());
-    }
-    builder
+    builder.record(record.clone())
 }
 
 /// Returns the DNS resolver settings used for seeds, health checks and other host names.

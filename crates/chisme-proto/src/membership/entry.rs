@@ -8,7 +8,7 @@ use super::AddressTable;
 use super::addresses::{AddressSet, Addresses};
 use crate::types::{ESTABLISHED_AFTER, Flags, Id, Index, NameHash, PackedFlags, ShortId, Status};
 use crate::wire::{Origin, Published, Update};
-use crate::{Endpoints, Instant, MemberState, NodeName, Reachability, Session, outlives_node};
+use crate::{Endpoints, Instant, MemberState, NodeName, Reachability, Session};
 
 /// Whether a member's stored endpoints belong to its current incarnation. A member increments its
 /// incarnation when it moves, and the new incarnation may arrive before the new endpoints do.
@@ -277,7 +277,8 @@ impl Entry {
 
     /// Returns whether the member has services that keep running while it restarts.
     pub(crate) fn has_outliving_services(&self) -> bool {
-        self.record.as_ref().is_some_and(|known| known.record.services.values().any(outlives_node))
+        let Some(known) = &self.record else { return false };
+        known.record.services.values().any(|service| service.agent.outlives_node)
     }
 
     /// Returns whether the member may be at more than one address.

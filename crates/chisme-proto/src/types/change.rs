@@ -31,6 +31,11 @@ pub enum Change {
         /// The new service, or `None` if it was deregistered.
         new: Option<Box<Service>>,
     },
+    /// The member's agent has entered or left maintenance, or has changed the reason.
+    Maintenance {
+        /// The reason, which may be empty, or `None` if the maintenance has ended.
+        reason: Option<String>,
+    },
     /// The member's addresses have changed, or a different address is now known to work.
     Addresses,
     /// The member's participation in a leader election or in key ownership has changed.
@@ -81,6 +86,9 @@ impl Record {
                 changes.push(Change::Service { id, old: old.map(boxed), new: new.map(boxed) });
             }
         }
+        if self.maintenance != earlier.maintenance {
+            changes.push(Change::Maintenance { reason: self.maintenance.clone() });
+        }
         if self.candidacies != earlier.candidacies {
             changes.push(Change::Candidacies);
         }
@@ -108,10 +116,15 @@ impl fmt::Display for Change {
                 (Some(old), Some(new)) if old.status != new.status => {
                     write!(f, "service {id}: {} -> {}", old.status, new.status)
                 }
-                (Some(old), Some(new)) if old.outlives_node && !new.outlives_node => {
+                (Some(old), Some(new)) if old.agent.outlives_node && !new.agent.outlives_node => {
                     write!(f, "service {id} will be withdrawn with its agent")
                 }
                 (Some(_), Some(_)) => write!(f, "service {id} changed"),
+            },
+            Self::Maintenance { reason } => match reason.as_deref() {
+                None => f.write_str("maintenance ended"),
+                Some("") => f.write_str("in maintenance"),
+                Some(reason) => write!(f, "in maintenance: {}", Quoted(reason)),
             },
             Self::Addresses => f.write_str("addresses changed"),
             Self::Candidacies => f.write_str("leader election or key ownership changed"),
@@ -147,12 +160,13 @@ mod tests {
             .with_service(Service::new("same", 1))
             .with_service(Service::new("web", 1));
         let long = format!("\n{}", "ä".repeat(100));
-        let new = Record::default()
+        let mut new = Record::default()
             .with_tags([("long", long.as_str()), ("same", "1"), ("zone", "b")].into())
             .with_service(Service::new("new", 1))
             .with_service(Service::new("port", 2))
             .with_service(Service::new("same", 1))
             .with_service(Service::new("web", 1).with_status(ServiceStatus::Draining));
+        new.maintenance = Some("new disk".to_owned());
         let texts: Vec<String> = new.changes_since(&old).iter().map(Change::to_string).collect();
         let expected = [
             &format!("tag long added: \"\\n{}\"...", "ä".repeat(39)),
@@ -162,6 +176,7 @@ mod tests {
             "service port changed",
             "service web: running -> draining",
             "service gone deregistered",
+            r#"in maintenance: "new disk""#,
         ];
         assert_eq!(texts, expected);
         assert_eq!(new.changes_since(&new), []);

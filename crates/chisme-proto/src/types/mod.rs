@@ -1,6 +1,7 @@
 //! Plain value types that all other modules share, independent of the wire format and of node
 //! state.
 
+mod agent_details;
 mod change;
 pub(crate) mod digest;
 mod down_cause;
@@ -8,6 +9,7 @@ mod endpoints;
 mod identity;
 mod ids;
 mod lease;
+mod location;
 mod message;
 mod name;
 mod node_state;
@@ -20,6 +22,7 @@ mod status;
 mod tags;
 mod time;
 
+pub use agent_details::{AgentDetails, TaggedAddress};
 pub use change::Change;
 pub(crate) use digest::{
     BucketBits, BucketSet, Digest, Digests, Progress, SHORT_DIGESTS_LEN, ShortDigests,
@@ -35,6 +38,7 @@ pub use lease::{
     ALLOW_SPLIT_BRAIN, Claim, ClaimId, LeaseTime, MAX_CANDIDACIES, MAX_CANDIDATES, MAX_OWNERS,
     Participant, QuorumConflict, Subject, Term,
 };
+pub use location::{Location, NodeAddresses};
 pub use message::{MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message, PublishError, Received};
 pub use name::{ClusterName, MAX_CLUSTER_NAME_LEN, MAX_NAME_LEN, NameHash, NodeName};
 pub(crate) use node_state::IGNORES_HANDSHAKE;
@@ -43,12 +47,13 @@ pub(crate) use numbered::numbered;
 pub use parse_error::ParseError;
 pub use record::{Record, RecordEdit};
 pub use record_limits::{
-    MAX_KEY_BYTES, MAX_RECORD_BYTES, MAX_SERVICE_NAME_BYTES, MAX_SERVICE_VERSION_BYTES, RecordError,
+    MAX_KEY_BYTES, MAX_REASON_BYTES, MAX_RECORD_BYTES, MAX_SERVICE_NAME_BYTES,
+    MAX_SERVICE_VERSION_BYTES, RecordError,
 };
 pub(crate) use record_limits::{MAX_PUBLISHED_BYTES, check_service_name};
 pub use service::{
-    RESTART_GRACE, Service, ServiceStatus, Services, has_loopback_address, is_unchecked,
-    mark_as_outliving, mark_as_unchecked, outlives_node,
+    RESTART_GRACE, Service, ServiceStatus, Services, agent_details, agent_details_mut,
+    has_loopback_address, location, with_location,
 };
 pub use status::MemberState;
 pub(crate) use status::{Incarnation, LAST_INCARNATION, Status};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use super::record_limits::check_keys;
+use super::record_limits::{check_keys, check_length};
 use super::{
-    MAX_SERVICE_NAME_BYTES, Participant, RecordError, Service, ServiceStatus, Services, Subject,
-    Tags,
+    MAX_REASON_BYTES, MAX_SERVICE_NAME_BYTES, Participant, RecordError, Service, ServiceStatus,
+    Services, Subject, TaggedAddress, Tags,
 };
 
 /// An upper bound on the memory used per candidacy, in bytes. It excludes the unused part of a
@@ -25,6 +25,9 @@ pub struct Record {
     pub tags: Tags,
     /// The services by [id](Service::id).
     pub services: Services,
+    /// The reason, which may be empty, while the member's agent is in maintenance. At most
+    /// [`MAX_REASON_BYTES`].
+    pub maintenance: Option<String>,
     /// The member's leader election and sharding candidacies. Managed by the node, and unaffected
     /// by a `RecordEdit`.
     pub(crate) candidacies: BTreeMap<Subject, Participant>,
@@ -34,7 +37,7 @@ pub struct Record {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RecordEdit {
-    /// Replaces all tags and services.
+    /// Replaces all tags and services, and the maintenance.
     Replace(Record),
     /// Replaces all tags.
     SetTags(BTreeMap<String, String>),
@@ -58,9 +61,9 @@ pub enum RecordEdit {
 }
 
 impl Record {
-    /// Returns whether it has neither tags nor services.
+    /// Returns whether it has no tags, no services and no maintenance.
     pub fn is_empty(&self) -> bool {
-        self.tags.is_empty() && self.services.is_empty()
+        self.tags.is_empty() && self.services.is_empty() && self.maintenance.is_none()
     }
 
     /// Returns the elections and shardings in which the member takes part.
@@ -91,13 +94,18 @@ impl Record {
     /// Returns an estimate of the memory that the record takes, in bytes.
     pub fn memory_size(&self) -> usize {
         let mut bytes = allocated(size_of::<Self>()) + tags_memory(&self.tags);
+        bytes += allocated(self.maintenance.as_ref().map_or(0, String::len));
         bytes += allocated(size_of_val(self.services.shared()));
         for service in self.services.values() {
             // Include the `Arc`'s two reference counts.
             bytes += allocated(size_of::<([usize; 2], Service)>());
-            for text in [&service.name, &service.id, &service.address, &service.version] {
+            for text in [&service.name, &service.id, &service.version] {
                 bytes += allocated(text.len());
             }
+            for text in [service.address(), service.reason()] {
+                bytes += allocated(text.map_or(0, str::len));
+            }
+            bytes += tagged_addresses_memory(&service.agent.tagged_addresses);
             bytes += allocated(service.tags.len() * size_of::<String>());
             for tag in &service.tags {
                 bytes += allocated(tag.len());
@@ -113,6 +121,7 @@ impl Record {
     /// Checks every name and key. [`check`](Self::check) also checks the encoded length.
     pub(crate) fn check_fields(&self) -> Result<(), RecordError> {
         check_keys("tag", &self.tags)?;
+        check_length("reason", self.maintenance.as_deref().unwrap_or_default(), MAX_REASON_BYTES)?;
         self.services.values().try_for_each(Service::check)
     }
 
@@ -122,6 +131,7 @@ impl Record {
             RecordEdit::Replace(other) => {
                 self.tags = other.tags;
                 self.services = other.services;
+                self.maintenance = other.maintenance;
             }
             RecordEdit::SetTags(tags) => self.tags = Tags::from(&tags),
             RecordEdit::MergeTags(tags) => self.tags.extend(&tags),
@@ -148,6 +158,14 @@ impl Record {
 
 fn tags_memory(tags: &Tags) -> usize {
     tags.allocations().into_iter().map(allocated).sum()
+}
+
+fn tagged_addresses_memory(addresses: &[TaggedAddress]) -> usize {
+    let mut bytes = allocated(size_of_val(addresses));
+    for tagged in addresses {
+        bytes += allocated(tagged.tag.len()) + allocated(tagged.address.len());
+    }
+    bytes
 }
 
 /// Returns the real size of a `len`-byte allocation under glibc's `malloc` on a 64-bit system.

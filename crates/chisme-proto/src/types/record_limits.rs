@@ -11,10 +11,17 @@ pub const MAX_RECORD_BYTES: usize = 64 * 1024;
 /// The maximum size of one encoded candidacy: its name, and at most 24 bytes for the rest.
 const MAX_CANDIDACY_BYTES: usize = MAX_SERVICE_NAME_BYTES + 24;
 
-/// The maximum encoded record size including candidacies, which don't count towards
-/// `MAX_RECORD_BYTES`. The longest candidacies still leave room for the member's addresses.
+/// The maximum length of the reason for a service's status or for a member's maintenance, in bytes.
+pub const MAX_REASON_BYTES: usize = 480;
+
+/// The maximum size of the encoded maintenance: its reason, and at most 32 bytes for the rest.
+const MAX_MAINTENANCE_BYTES: usize = MAX_REASON_BYTES + 32;
+
+/// The maximum size of a whole encoded record. Maintenance and candidacies don't count towards
+/// `MAX_RECORD_BYTES`, so that a full record has room for them. The longest candidacies still leave
+/// room for the member's addresses.
 pub(crate) const MAX_PUBLISHED_BYTES: usize =
-    MAX_RECORD_BYTES + MAX_CANDIDACIES * MAX_CANDIDACY_BYTES;
+    MAX_RECORD_BYTES + MAX_MAINTENANCE_BYTES + MAX_CANDIDACIES * MAX_CANDIDACY_BYTES;
 
 /// The maximum length of a tag key or service metadata key, in bytes.
 pub const MAX_KEY_BYTES: usize = 128;
@@ -139,7 +146,7 @@ pub(super) fn check_text(
 }
 
 pub(super) fn check_address(address: &str) -> Result<(), RecordError> {
-    if address.is_empty() || is_address(address) {
+    if is_address(address) {
         return Ok(());
     }
     Err(RecordError::Address(address.chars().take(MAX_HOST_BYTES).collect()))

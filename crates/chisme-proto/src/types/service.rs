@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::record_limits::{check_address, check_keys, check_length, check_text};
 use super::{
-    MAX_RECORD_BYTES, MAX_SERVICE_NAME_BYTES, MAX_SERVICE_VERSION_BYTES, RecordError, Tags,
-    check_service_name, numbered,
+    AgentDetails, Location, MAX_RECORD_BYTES, MAX_SERVICE_NAME_BYTES, MAX_SERVICE_VERSION_BYTES,
+    NodeAddresses, RecordError, Tags, check_service_name, numbered,
 };
 
 /// One service that a member offers.
@@ -22,8 +22,7 @@ use super::{
 pub struct Service {
     pub(crate) name: String,
     pub(crate) id: String,
-    /// Empty if there is none, as on the wire.
-    pub(crate) address: String,
+    pub(crate) location: Location,
     pub(crate) tags: Vec<String>,
     /// Empty if there is none, as on the wire.
     pub(crate) version: String,
@@ -31,10 +30,7 @@ pub struct Service {
     pub(crate) status: ServiceStatus,
     pub(crate) weight: u16,
     pub(crate) metadata: Tags,
-    /// See [`outlives_node`].
-    pub(crate) outlives_node: bool,
-    /// See [`is_unchecked`].
-    pub(crate) is_unchecked: bool,
+    pub(crate) agent: AgentDetails,
 }
 
 impl Service {
@@ -45,15 +41,14 @@ impl Service {
         Self {
             name: name.to_owned(),
             id: name.to_owned(),
-            address: String::new(),
+            location: Location::Node(NodeAddresses::All),
             tags: Vec::new(),
             version: String::new(),
             port,
             status: ServiceStatus::Running,
             weight: 1,
             metadata: Tags::default(),
-            outlives_node: false,
-            is_unchecked: false,
+            agent: AgentDetails::default(),
         }
     }
 
@@ -75,11 +70,11 @@ impl Service {
     /// Sets an IP address or a host name, for a service that is not at the address of its member.
     /// An empty string removes the address.
     ///
-    /// `0.0.0.0` and `::` select only the member's IPv4 or IPv6 addresses. `::ffff:0.0.0.0` selects
-    /// one address: IPv4 if the caller can reach it, and otherwise IPv6.
+    /// A server that listens on `0.0.0.0` or `::` has no address of its own. So these two values
+    /// offer the service at its member's IPv4 or IPv6 address only.
     #[must_use]
     pub fn with_address(mut self, address: &str) -> Self {
-        address.clone_into(&mut self.address);
+        self.location = Location::of_address(address);
         self
     }
 
@@ -148,7 +143,10 @@ impl Service {
     /// addresses. To call the service, use `Instance::addr` instead.
     #[inline]
     pub fn address(&self) -> Option<&str> {
-        if self.address.is_empty() { None } else { Some(&self.address) }
+        match &self.location {
+            Location::Node(_) => None,
+            Location::Own(address) => Some(address),
+        }
     }
 
     /// Returns the labels that select instances in DNS and in the Consul API, such as `primary`.
@@ -167,6 +165,13 @@ impl Service {
     #[inline]
     pub const fn status(&self) -> ServiceStatus {
         self.status
+    }
+
+    /// Returns why the service's agent has given it its status, such as `HTTP status 500` for a
+    /// failing health check. The text is meant for people.
+    #[inline]
+    pub fn reason(&self) -> Option<&str> {
+        self.agent.reason.as_deref()
     }
 
     /// Returns the relative weight for load balancing. An instance with weight 0 is not selected.
@@ -192,7 +197,10 @@ impl Service {
         for tag in &self.tags {
             check_text("service tag", tag, MAX_RECORD_BYTES, char::is_control)?;
         }
-        check_address(&self.address)?;
+        if let Some(address) = self.address() {
+            check_address(address)?;
+        }
+        self.agent.check()?;
         check_length("version of a service", &self.version, MAX_SERVICE_VERSION_BYTES)?;
         check_keys("metadata key", &self.metadata)
     }
@@ -206,44 +214,40 @@ impl Service {
 /// Returns whether a service's address is a loopback address, `localhost`, a name below it
 /// (RFC 6761) or one of its usual aliases. Such a service is offered only on its own host.
 pub fn has_loopback_address(service: &Service) -> bool {
-    if service.address.is_empty() {
-        return false;
-    }
-    if let Ok(ip) = service.address.parse::<std::net::IpAddr>() {
+    let Some(address) = service.address() else { return false };
+    if let Ok(ip) = address.parse::<std::net::IpAddr>() {
         return ip.to_canonical().is_loopback();
     }
-    let name = service.address.trim_end_matches('.').to_ascii_lowercase();
+    let name = address.trim_end_matches('.').to_ascii_lowercase();
     let aliases = ["localhost", "localhost.localdomain", "ip6-localhost", "ip6-loopback"];
     aliases.contains(&name.as_str()) || name.ends_with(".localhost")
 }
 
 /// How long a node that has left or exited is expected back, if it has services that
-/// [outlive it](outlives_node). It has 5 s to restart. The rest is for finding it again: if it was
-/// its own seed, it must wait for a redial.
+/// [outlive it](AgentDetails::outlives_node). It has 5 s to restart. The rest is for finding it
+/// again: if it was its own seed, it must wait for a redial.
 pub const RESTART_GRACE: Duration = Duration::from_secs(7);
 
-/// Returns whether the service keeps running while its node restarts, because it is another process
-/// than the node. Only an agent publishes such services.
-pub const fn outlives_node(service: &Service) -> bool {
-    service.outlives_node
+// These four are not methods, because the library re-exports `Service` with all its methods.
+
+/// Returns where callers reach a service.
+pub const fn location(service: &Service) -> &Location {
+    &service.location
 }
 
-/// Marks a service as one that [outlives its node](outlives_node).
-pub const fn mark_as_outliving(mut service: Service) -> Service {
-    service.outlives_node = true;
-    service
+/// Returns the service at another location.
+pub fn with_location(service: Service, location: Location) -> Service {
+    Service { location, ..service }
 }
 
-/// Returns whether nothing would notice that the service has stopped, because its agent has neither
-/// a health check nor a lease for it.
-pub const fn is_unchecked(service: &Service) -> bool {
-    service.is_unchecked
+/// Returns the fields of a service that only an agent sets.
+pub const fn agent_details(service: &Service) -> &AgentDetails {
+    &service.agent
 }
 
-/// Marks a service as [unchecked](is_unchecked).
-pub const fn mark_as_unchecked(mut service: Service) -> Service {
-    service.is_unchecked = true;
-    service
+/// Returns the fields of a service that only an agent sets, to change them.
+pub const fn agent_details_mut(service: &mut Service) -> &mut AgentDetails {
+    &mut service.agent
 }
 
 numbered! {
@@ -334,14 +338,8 @@ impl Services {
 
     /// Builds the set from a sorted list. Returns `None` if the ids are not in strictly ascending
     /// order.
-    pub(crate) fn from_sorted(services: Vec<Service>) -> Option<Self> {
-        if !services.is_sorted_by(|a, b| a.id < b.id) {
-            return None;
-        }
-        // Avoid `collect`, which would reuse the much larger allocation of `services`.
-        let mut shared = Vec::with_capacity(services.len());
-        shared.extend(services.into_iter().map(Arc::new));
-        Some(Self(shared))
+    pub(crate) fn from_sorted(services: Vec<Arc<Service>>) -> Option<Self> {
+        services.is_sorted_by(|a, b| a.id < b.id).then_some(Self(services))
     }
 
     fn find(&self, id: &str) -> Result<usize, usize> {

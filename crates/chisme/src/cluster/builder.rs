@@ -91,7 +91,7 @@ pub struct Builder {
     pub(crate) versions: VersionRange,
     pub(crate) previous_session: Option<Session>,
     pub(crate) siblings: Option<watch::Receiver<Vec<Sibling>>>,
-    pub(super) record: Record,
+    pub(crate) record: Record,
     pub(super) max_members: Option<usize>,
     pub(super) forget_after: Option<Duration>,
     pub(super) record_retention: Option<Duration>,

@@ -6,7 +6,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use chisme_proto::{Connectivity, RecordEdit, RecordError, SeedCadence, Sibling, VersionRange};
+use chisme_proto::{
+    Connectivity, Record, RecordEdit, RecordError, SeedCadence, Sibling, VersionRange,
+};
 use tokio::sync::{oneshot, watch};
 
 use crate::cluster::handle::ConnectReport;
@@ -24,6 +26,9 @@ use crate::{
 pub trait BuilderExt {
     /// Sets the supported protocol versions, for upgrade tests.
     fn versions(self, versions: VersionRange) -> Self;
+
+    /// Replaces the initial tags, services and maintenance.
+    fn record(self, record: Record) -> Self;
 
     /// Sets the session of this node's previous process. The new session is higher, even if the
     /// clock was set back.
@@ -48,6 +53,11 @@ pub trait BuilderExt {
 impl BuilderExt for Builder {
     fn versions(mut self, versions: VersionRange) -> Self {
         self.versions = versions;
+        self
+    }
+
+    fn record(mut self, record: Record) -> Self {
+        self.record = record;
         self
     }
 

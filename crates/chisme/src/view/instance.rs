@@ -39,7 +39,7 @@ impl PartialEq for Instance {
         if a.endpoints != b.endpoints || a.host_ip != b.host_ip || a.record.tags != b.record.tags {
             return false;
         }
-        self.service == other.service
+        a.record.maintenance == b.record.maintenance && self.service == other.service
     }
 }
 
@@ -113,7 +113,7 @@ mod tests {
             reachability: _, is_cut_off: _, endpoints: _, host_ip: _, record: _,
             is_forgotten: _, down_cause: _, since: _, is_record_known: _, context: _,
         } = *usual.member;
-        let changes: [fn(&mut Member); 11] = [
+        let changes: [fn(&mut Member); 12] = [
             |member| member.name = Member::started("b@h", 1).name,
             |member| member.session = Session::new(2, 0),
             |member| member.state = MemberState::Suspect,
@@ -125,6 +125,7 @@ mod tests {
             |member| member.endpoints.set(([10, 0, 0, 1], 4747).into()),
             |member| member.host_ip = Some([10, 0, 0, 1].into()),
             |member| Arc::make_mut(&mut member.record).tags = [("zone", "a")].into(),
+            |member| Arc::make_mut(&mut member.record).maintenance = Some(String::new()),
         ];
         for change in changes {
             let mut changed = usual.clone();

@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use chisme_proto::selection::Offer;
 use chisme_proto::{
-    Change, DownCause, Endpoints, MemberState, MemberView, NodeName, Reachability, Record, Service,
-    Session, Tags,
+    Change, DownCause, Endpoints, Location, MemberState, MemberView, NodeName, Reachability,
+    Record, Service, Session, Tags, location,
 };
 
 use super::context::NodeContext;
@@ -126,6 +126,12 @@ impl Member {
         &self.record.tags
     }
 
+    /// Returns the reason, which may be empty, if the member is an agent in maintenance. Its
+    /// services are then paused.
+    pub fn maintenance(&self) -> Option<&str> {
+        self.record.maintenance.as_deref()
+    }
+
     /// Returns the member's services in any status, sorted by id.
     pub fn services(&self) -> impl ExactSizeIterator<Item = &Service> + Clone {
         self.record.services.values()
@@ -208,28 +214,22 @@ impl Member {
         if self.is_out_of_reach(service) {
             return Vec::new();
         }
-        let mut ips: Vec<IpAddr> = self.service_ips().collect();
-        let Some(address) = service.address() else { return ips };
-        let Ok(own) = address.parse::<IpAddr>() else { return Vec::new() };
-        if own == std::net::Ipv4Addr::UNSPECIFIED.to_ipv6_mapped() {
-            ips.truncate(1);
-            return ips;
+        match location(service) {
+            Location::Node(addresses) => addresses.select(self.service_ips().collect()),
+            Location::Own(address) => address.parse().into_iter().collect(),
         }
-        if !own.is_unspecified() {
-            return vec![own];
-        }
-        ips.retain(|ip| ip.is_ipv4() == own.is_ipv4());
-        ips
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use chisme_proto::{NodeAddresses, with_location};
+
     use super::*;
 
     #[test]
-    fn mapped_wildcard_prefers_ipv4_and_falls_back_to_ipv6() {
-        let service = Service::new("web", 80).with_address("::ffff:0.0.0.0");
+    fn first_address_is_ipv4_and_falls_back_to_ipv6() {
+        let service = with_location(Service::new("web", 80), Location::Node(NodeAddresses::First));
         let mut member = Member::started("a@h", 1);
         member.endpoints = Endpoints::default();
         for reachable in ["[fd00::1]:4747", "10.0.0.1:4747"] {

@@ -22,6 +22,7 @@ struct Stored {
     down_cause: Option<DownCause>,
     tags: Tags,
     services: Vec<Service>,
+    maintenance: Option<String>,
     is_busy: bool,
     is_forgotten: bool,
     is_local: bool,
@@ -44,6 +45,7 @@ impl Serialize for Member {
             down_cause: self.down_cause.clone(),
             tags: self.tags().clone(),
             services: self.services().cloned().collect(),
+            maintenance: self.record.maintenance.clone(),
             is_busy: self.is_busy,
             is_forgotten: self.is_forgotten,
             is_local: self.is_local,
@@ -63,6 +65,7 @@ impl<'de> Deserialize<'de> for Member {
         }
         let record = Arc::make_mut(&mut member.record);
         record.tags = stored.tags;
+        record.maintenance = stored.maintenance;
         for service in stored.services {
             record.services.insert(service);
         }
@@ -87,7 +90,7 @@ impl<'de> Deserialize<'de> for Member {
 mod tests {
     use std::time::Duration;
 
-    use chisme_proto::{Record, variants};
+    use chisme_proto::{Record, agent_details_mut, variants};
     use serde_json::json;
 
     use super::*;
@@ -95,10 +98,12 @@ mod tests {
 
     #[test]
     fn instance_round_trips_through_text_and_binary_formats() {
-        let service = Service::new("web", 80).with_metadata("path", "/v1");
+        let mut service = Service::new("web", 80).with_metadata("path", "/v1").with_address("::");
+        agent_details_mut(&mut service).reason = Some("HTTP status 500".into());
         let mut member = Member::started("a@host", 7);
         member.endpoints.set(([10, 0, 0, 7], 4747).into());
-        let record = Record::default().with_tags([("zone", "a")].into());
+        let mut record = Record::default().with_tags([("zone", "a")].into());
+        record.maintenance = Some("new disk".to_owned());
         member.record = record.with_service(service.clone()).into();
         member.state = MemberState::Down;
         member.down_cause = Some(variants::down_cause(DownReason::Frozen, Duration::from_secs(10)));
@@ -138,6 +143,7 @@ mod tests {
             .with_metadata("path", "/v1");
         let text = json!({
             "name": "web", "id": "w1", "port": 80, "address": "10.0.0.7", "tags": ["primary"],
+            "node_addresses": "all", "reason": null,
             "version": "2.3", "status": "draining", "weight": 0, "metadata": { "path": "/v1" },
         });
         assert_eq!(serde_json::to_value(&service).expect("serialize"), text);

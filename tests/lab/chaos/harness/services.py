@@ -186,7 +186,7 @@ class Services:
             is_present_version = service["version"] == str(self._host.program_version)
             if service["name"] == "app" and is_present_version and not self._is_changing:
                 self._note_registered("app", boot)
-            reason = service["metadata"].get("check", "")
+            reason = service.get("reason", "")
             if service["name"] == "shop" and self._shop_status >= 500:
                 if reason.endswith(f"HTTP status {self._shop_status}"):
                     self._note_taken_out("shop", boot, is_confirmed=False)

@@ -135,8 +135,8 @@ fn forged_response_does_not_block_delivery() {
 #[test]
 #[ignore = "slow: a long simulation"]
 fn forged_record_version_does_not_last() {
-    // An encoded record with the tag `port=false` and no services.
-    const FORGED: &[u8] = b"\x01\x04port\x05false\x00";
+    // An encoded record with the tag `port=false` and nothing else.
+    const FORGED: &[u8] = b"\x01\x04port\x05false\x00\x00\x00\x00";
     for seed in few_seeds(2, 10) {
         for (item, version) in [(NEW, 2), (NEW, 1 << 61), (REQUESTED, 2), (REQUESTED, 1 << 61)] {
             let (mut cluster, mut forger, _) = cluster_with_forger(seed);
@@ -162,9 +162,9 @@ fn forged_record_version_does_not_last() {
 /// can be applied, the record's author must supersede the forged result with a newer version.
 #[test]
 fn forged_delta_does_not_last() {
-    const FORGED: &[u8] = b"\x01\x04port\x05false\x00";
+    const FORGED: &[u8] = b"\x01\x04port\x05false\x00\x00\x00\x00";
     let checksum = &Sha256::digest(FORGED)[..8];
-    let adds_record = [checksum, b"\x01\x01\x0d", FORGED].concat();
+    let adds_record = [checksum, b"\x01\x01\x10", FORGED].concat();
     let copies_too_much = [checksum, b"\x01\x00\x00\xfa"].concat();
     for seed in few_seeds(1, 5) {
         for (delta, version) in [(&adds_record, 2), (&adds_record, 3), (&copies_too_much, 2)] {
@@ -197,7 +197,7 @@ fn altered_record_is_repaired_by_the_next_change() {
     let set =
         |key: &str, value: &str| RecordEdit::MergeTags([(key.to_owned(), value.to_owned())].into());
     cluster.edit_record("n1", set("long", &"x".repeat(100)));
-    let altered = [b"\x01\x04long\x64", &[b'y'; 100][..], b"\x00"].concat();
+    let altered = [b"\x01\x04long\x64", &[b'y'; 100][..], &[0; 4]].concat();
     let item = fragment(REQUESTED, cluster.session("n1").to_u64(), RECORD, 1, &altered);
     // Deliver the forgery before n1 has broadcast the real version 1.
     forge(&mut cluster, &mut forger, &item);

@@ -25,10 +25,8 @@ use chisme::{
     Cluster, DownReason, Event, Member, MemberState, NodeName, NodeState, NotReady, ServiceStatus,
     Snapshot,
 };
-use chisme_proto::{RESTART_GRACE, Record, Service, outlives_node};
+use chisme_proto::{RESTART_GRACE, Record, Service, agent_details, agent_details_mut};
 use parking_lot::Mutex;
-
-use crate::api::services::FAILURE_KEY;
 
 /// How long a previously isolated node waits for the other members to reappear after it first hears
 /// from a peer.
@@ -369,12 +367,13 @@ fn may_be_restarting(member: &Member, now: SystemTime) -> bool {
 }
 
 const fn serves_without_agent(service: &Service) -> bool {
-    outlives_node(service) && service.status().accepts_requests()
+    agent_details(service).outlives_node && service.status().accepts_requests()
 }
 
 impl DerivedRecord {
     fn new(source: &Arc<Record>, visibility: Visibility) -> Self {
         let mut record = Record::default().with_tags(source.tags.clone());
+        record.maintenance.clone_from(&source.maintenance);
         for service in source.services.values() {
             let listed = match visibility {
                 Visibility::RestartingAfterLeave | Visibility::RestartingAfterCrash
@@ -384,8 +383,9 @@ impl DerivedRecord {
                 }
                 Visibility::RestartingAfterLeave => continue,
                 _ => {
-                    let failing = service.clone().with_status(ServiceStatus::Failing);
-                    failing.with_metadata(FAILURE_KEY, "its member is down")
+                    let mut failing = service.clone().with_status(ServiceStatus::Failing);
+                    agent_details_mut(&mut failing).reason = Some("its member is down".into());
+                    failing
                 }
             };
             record.services.insert(listed);
@@ -419,9 +419,14 @@ fn elapsed(since: SystemTime, now: SystemTime) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use chisme_proto::{mark_as_outliving, variants};
+    use chisme_proto::variants;
 
     use super::*;
+
+    fn outliving(mut service: Service) -> Service {
+        agent_details_mut(&mut service).outlives_node = true;
+        service
+    }
 
     const RETENTION: Retention = Retention {
         stale_timeout: Duration::from_secs(300),
@@ -515,8 +520,8 @@ mod tests {
     fn departed_agent(reason: Option<DownReason>) -> Member {
         let drained = Service::new("drained", 80).with_status(ServiceStatus::Draining);
         let mut agent = Member::started("b@h", 0)
-            .with_service(mark_as_outliving(Service::new("web", 80)))
-            .with_service(mark_as_outliving(drained))
+            .with_service(outliving(Service::new("web", 80)))
+            .with_service(outliving(drained))
             .with_service(Service::new("leader", 80));
         agent.state = if reason.is_some() { MemberState::Down } else { MemberState::Left };
         agent.down_cause = reason.map(|reason| variants::down_cause(reason, Duration::ZERO));

@@ -266,6 +266,7 @@ fn is_same_host(old: &Member, new: &Member) -> bool {
         && old.endpoints() == new.endpoints()
         && old.service_ips().eq(new.service_ips())
         && old.tags() == new.tags()
+        && old.maintenance() == new.maintenance()
 }
 
 #[cfg(test)]

@@ -14,7 +14,6 @@ use tokio::net::TcpStream;
 use super::http;
 use super::location::translated_address;
 use super::tcp::{Dialer, Failure, is_resource_exhaustion};
-use crate::agent::desired::record::has_own_address;
 use crate::api::health_check::CheckTarget;
 
 /// Verifies that a service's port is open on the addresses that this node publishes.
@@ -35,8 +34,8 @@ pub(super) struct Verified {
 /// A connection to the service.
 pub(super) struct Connected {
     pub(super) stream: TcpStream,
-    /// The address to publish, if the service does not listen on all of the node's addresses.
-    /// `0.0.0.0` or `::` means "publish only this family".
+    /// The address that the service listens on, unless it answers at all of the node's addresses:
+    /// `0.0.0.0`, `::` or loopback.
     pub(super) address: Option<IpAddr>,
 }
 
@@ -60,7 +59,7 @@ impl PublishedPort {
         earlier: Option<Verified>,
         dialer: &Dialer,
     ) -> Result<Option<IpAddr>, Failure> {
-        if has_own_address(&self.service) || loopback_port(check) != Some(self.service.port()) {
+        if self.service.address().is_some() || loopback_port(check) != Some(self.service.port()) {
             return Ok(None);
         }
         let tested = self.instance().ips();
@@ -117,7 +116,7 @@ impl PublishedPort {
         dialer: &Dialer,
     ) -> Result<Connected, Failure> {
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, self.service.port()));
-        if has_own_address(&self.service) {
+        if self.service.address().is_some() {
             return Err(failure.into());
         }
         let stream = dialer.connect(&loopback.to_string()).await.map_err(|_| failure)?;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chisme::Service;
+use chisme_proto::{Location, NodeAddresses, TaggedAddress, agent_details_mut, with_location};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
@@ -18,14 +19,6 @@ use crate::agent::desired::check::{self, CheckKind};
 use crate::api::formats::duration;
 use crate::api::health_check::{CheckPlan, CheckTarget};
 use crate::api::http_request::{Body, Headers, HttpMethod};
-
-/// The prefix of the metadata keys that store Consul-only service fields.
-pub(crate) const EXTRA_PREFIX: &str = "consul.";
-pub(crate) const TAGGED_ADDRESSES_KEY: &str = "consul.TaggedAddresses";
-pub(crate) const TAG_OVERRIDE_KEY: &str = "consul.EnableTagOverride";
-
-/// The service address that stands for one address of the node, preferably IPv4.
-const NODE_ADDRESS: &str = "::ffff:0.0.0.0";
 
 /// The fields of a service and of a check that Consul accepts, and that have no effect here.
 const IGNORED_SERVICE_FIELDS: [&str; 7] =
@@ -91,6 +84,14 @@ struct Weights {
     passing: Option<u16>,
     #[serde(flatten)]
     others: BTreeMap<String, Value>,
+}
+
+/// One of a service's `TaggedAddresses`.
+#[derive(Default, Deserialize)]
+#[serde(default, expecting = "a tagged address with an Address and a Port")]
+struct AddressDefinition {
+    address: String,
+    port: u16,
 }
 
 /// The body of `/v1/agent/check/register`, or a check in a service definition.
@@ -196,25 +197,23 @@ impl ServiceDefinition {
             return Err("Connect, proxies and gateways are not supported".to_owned());
         }
         let id = if self.id.is_empty() { &self.name } else { &self.id };
-        // As in Consul, a service without an address uses only one address of its node.
-        let address = if self.address.is_empty() { NODE_ADDRESS } else { &self.address };
         let weight = self.weights.passing.unwrap_or(1);
         if weight == 0 {
             return Err("the Passing weight must be at least 1".to_owned());
         }
         let mut service = Service::new(&self.name, self.port)
             .with_id(id)
-            .with_address(address)
+            .with_address(&self.address)
             .with_weight(weight)
             .with_tags(self.tags.into_iter().filter(|tag| !tag.is_empty()));
         service.metadata_mut().extend(&self.meta);
-        if !self.tagged_addresses.is_empty() {
-            service = service
-                .with_metadata(TAGGED_ADDRESSES_KEY, &tagged_addresses(self.tagged_addresses));
+        if self.address.is_empty() {
+            // As in Consul, a service without an address uses only one address of its node.
+            service = with_location(service, Location::Node(NodeAddresses::First));
         }
-        if self.enable_tag_override {
-            service = service.with_metadata(TAG_OVERRIDE_KEY, "");
-        }
+        let details = agent_details_mut(&mut service);
+        details.tagged_addresses = tagged_addresses(self.tagged_addresses)?;
+        details.enable_tag_override = self.enable_tag_override;
 
         // Some clients send a blank `Check` if none is configured.
         let check = self.check.filter(|check| !check.is_blank());
@@ -240,13 +239,13 @@ impl ServiceDefinition {
     }
 }
 
-fn tagged_addresses(addresses: BTreeMap<String, Value>) -> String {
-    let mut written = Map::new();
-    for (tag, address) in addresses {
-        let address = normalize(address);
-        written.insert(tag, json!({ "Address": address["address"], "Port": address["port"] }));
+fn tagged_addresses(addresses: BTreeMap<String, Value>) -> Result<Box<[TaggedAddress]>, String> {
+    let mut tagged = Vec::new();
+    for (tag, value) in addresses {
+        let AddressDefinition { address, port } = parse(value)?;
+        tagged.push(TaggedAddress { tag, address, port });
     }
-    Value::Object(written).to_string()
+    Ok(tagged.into())
 }
 
 impl CheckDefinition {
@@ -417,13 +416,8 @@ mod tests {
             "checks": [{"ttl": 5_000_000_000_u64, "CheckID": "beat"}],
         }))
         .expect("valid");
-        assert_eq!(
-            service,
-            Service::new("web", 80)
-                .with_id("web-1")
-                .with_address(NODE_ADDRESS)
-                .with_metadata("Zone_A", "x")
-        );
+        let web = Service::new("web", 80).with_id("web-1").with_metadata("Zone_A", "x");
+        assert_eq!(service, with_location(web, Location::Node(NodeAddresses::First)));
         assert_eq!(
             [&checks[0].definition.id, &checks[1].definition.id],
             ["service:web-1:1", "beat"]
@@ -464,5 +458,7 @@ mod tests {
         }
         let error = translate(json!({"Name": "web", "Connect": {"SidecarService": {}}}));
         assert!(error.expect_err("a mesh").contains("not supported"));
+        let error = translate(json!({"Name": "web", "TaggedAddresses": {"wan": {"Port": "80"}}}));
+        assert!(error.expect_err("a port in quotes").contains("expected u16"));
     }
 }

@@ -140,8 +140,6 @@ pub(crate) enum Refusal {
         "an agent can have at most {MAX_CHECKS} health checks: remove some, or run another agent"
     )]
     TooManyChecks,
-    #[error("the tag chisme.maintenance is reserved: use `chisme maintenance on`, or another key")]
-    ReservedTag,
     #[error("the agent is leaving its cluster: repeat the request when it has restarted")]
     Leaving,
     /// The service is not registered, or the record would be invalid or too large.

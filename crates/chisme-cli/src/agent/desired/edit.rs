@@ -12,7 +12,6 @@ use super::service::{Checks, LocalService, NewProbes, Registration, Source, endp
 use super::state::{DesiredState, Phase};
 use super::step::{Revision, Step};
 use crate::api::health_check::CheckPlan;
-use crate::api::maintenance::TAG as MAINTENANCE_TAG;
 use crate::api::services::{ServiceSpec, TagChanges};
 
 impl DesiredState {
@@ -354,9 +353,6 @@ impl DesiredState {
     pub(super) fn check_limits(&self) -> Result<(), Refusal> {
         if self.count_checks() > MAX_CHECKS {
             return Err(Refusal::TooManyChecks);
-        }
-        if self.tags.contains_key(MAINTENANCE_TAG) {
-            return Err(Refusal::ReservedTag);
         }
         let mut record = Record::default().with_tags((&self.tags).into());
         for service in self.services.values() {

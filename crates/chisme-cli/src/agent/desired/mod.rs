@@ -11,6 +11,7 @@ mod edit; // what each change does
 pub(crate) mod findings; // the failing checks, for the status report
 pub(crate) mod record; // the status of each service, and the record to publish
 pub(crate) mod saved; // the state file format, and recovery from corruption
+mod saved_service; // a service's definition in the state file
 pub(crate) mod service; // one service, and the programs that have registered it
 pub(crate) mod state; // the state machine, its inputs and its next deadline
 pub(crate) mod step; // the time and the revision of an input

@@ -3,22 +3,16 @@
 use std::net::IpAddr;
 
 use chisme::{MAX_RECORD_BYTES, Service, ServiceStatus};
-use chisme_proto::{Record, mark_as_outliving, mark_as_unchecked};
+use chisme_proto::{MAX_REASON_BYTES, Record, agent_details_mut};
 
 use super::change::Scope;
 use super::check::{Check, CheckKind, Health};
 use super::service::LocalService;
 use super::state::{Departure, DesiredState, Phase};
-use crate::api::maintenance;
-use crate::api::services::FAILURE_KEY;
+use crate::api::formats::describe_maintenance;
 
-/// The maximum length of a failure reason. Reasons are kept short because they are gossiped to all
-/// members.
-const MAX_REASON_CHARS: usize = 120;
-
-/// The maximum number of bytes that length prefixes add to a record when a failure reason is
-/// inserted. The key and the value each need a prefix, and the map's own prefix may grow.
-const LENGTH_BYTES: usize = 6;
+/// The maximum length of a reason. A character has up to four bytes.
+const MAX_REASON_CHARS: usize = MAX_REASON_BYTES / 4;
 
 impl DesiredState {
     /// Returns the status that a service is published with, or `None` if it is not registered.
@@ -54,6 +48,7 @@ impl DesiredState {
     /// are included as space allows.
     pub(crate) fn record(&self) -> Record {
         let mut record = Record::default().with_tags((&self.tags).into());
+        record.maintenance = self.maintenance().map(shorten);
         let mut addresses = Vec::new();
         let mut reasons = Vec::new();
         let of_node = worst(self.node_checks.values());
@@ -62,12 +57,9 @@ impl DesiredState {
             let worst = worst(service.active_checks().chain(of_node));
             let status = status(active.wanted_status(), worst);
             let mut published = active.definition.clone().with_status(status);
-            if self.outlives_agent(service) {
-                published = mark_as_outliving(published);
-            }
-            if !service.is_monitored() {
-                published = mark_as_unchecked(published);
-            }
+            let details = agent_details_mut(&mut published);
+            details.outlives_node = self.outlives_agent(service);
+            details.is_unchecked = !service.is_monitored();
             record.services.insert(published);
 
             if let Some(ip) = service.active_checks().find_map(|check| check.result.address) {
@@ -79,7 +71,7 @@ impl DesiredState {
                 reasons.push((id, reason));
             }
         }
-        add_details(&mut record, addresses, self.maintenance(), reasons);
+        add_details(&mut record, addresses, reasons);
         record
     }
 
@@ -118,7 +110,7 @@ fn reason(check: &Check) -> Option<String> {
     let reason = match (check.id(), check.result.reason.as_str()) {
         // The node's maintenance has one reason for all services.
         (id, _) if id == Scope::Node.maintenance_id() && is_maintenance => return None,
-        _ if is_maintenance => maintenance::describe(&check.definition.notes),
+        _ if is_maintenance => describe_maintenance(&check.definition.notes),
         ("", "") => return None,
         ("", reason) => reason.to_owned(),
         (id, "") if check.result.health == Health::Outdated => format!("{id}: no new result yet"),
@@ -141,41 +133,40 @@ fn shorten(reason: &str) -> String {
 fn add_details(
     record: &mut Record,
     addresses: Vec<(&String, IpAddr)>,
-    maintenance: Option<&str>,
     reasons: Vec<(&String, String)>,
 ) {
-    let mut room = MAX_RECORD_BYTES.saturating_sub(record.encoded_len());
+    let mut room = Room::left_in(record);
     for (id, ip) in addresses {
-        let address = ip.to_string();
         let service = &record.services[id];
-        if !has_own_address(service)
-            && let Some(rest) = room.checked_sub(address.len())
-        {
-            room = rest;
-            record.services.insert(service.clone().with_address(&address));
-        }
-    }
-    if let Some(reason) = maintenance {
-        let reason = shorten(reason);
-        if let Some(rest) = room.checked_sub(maintenance::TAG.len() + reason.len() + LENGTH_BYTES) {
-            room = rest;
-            record.tags.insert(maintenance::TAG, &reason);
+        if service.address().is_none() {
+            room.replace(record, service.clone().with_address(&ip.to_string()));
         }
     }
     for (id, reason) in reasons {
-        let Some(rest) = room.checked_sub(FAILURE_KEY.len() + reason.len() + LENGTH_BYTES) else {
-            continue;
-        };
-        room = rest;
-        record.services.insert(record.services[id].clone().with_metadata(FAILURE_KEY, &reason));
+        let mut service = record.services[id].clone();
+        agent_details_mut(&mut service).reason = Some(reason.into());
+        room.replace(record, service);
     }
 }
 
-/// Returns whether a service has an explicit address, rather than using its node's addresses.
-pub(crate) fn has_own_address(service: &Service) -> bool {
-    let Some(address) = service.address() else { return false };
-    match address.parse::<IpAddr>() {
-        Ok(ip) => !ip.to_canonical().is_unspecified(),
-        Err(_) => true,
+/// The number of bytes by which a record may still grow.
+pub(crate) struct Room(usize);
+
+impl Room {
+    pub(crate) fn left_in(record: &Record) -> Self {
+        Self(MAX_RECORD_BYTES.saturating_sub(record.encoded_len()))
     }
+
+    /// Replaces a service of `record` with a more detailed version, if that fits.
+    pub(crate) fn replace(&mut self, record: &mut Record, service: Service) {
+        let old_len = encoded_len(&record.services[service.id()]);
+        if let Some(rest) = (self.0 + old_len).checked_sub(encoded_len(&service)) {
+            self.0 = rest;
+            record.services.insert(service);
+        }
+    }
+}
+
+fn encoded_len(service: &Service) -> usize {
+    Record::default().with_service(service.clone()).encoded_len()
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chisme::{Service, ServiceStatus};
+use chisme_proto::{Location, location};
 use serde::{Deserialize, Serialize};
 
 use super::change::{MAX_LEASES, Refusal, StatusLifetime};
@@ -16,7 +17,7 @@ use super::check::{Check, CheckDefinition, CheckKind, CheckResult, Health};
 use super::step::{Revision, RunTime, Step};
 use crate::api::formats::{as_text, duration};
 use crate::api::health_check::CheckPlan;
-use crate::api::services::{ServiceSpec, as_spec};
+use crate::api::services::ServiceSpec;
 
 /// Health checks, keyed by ID.
 pub(super) type Checks = BTreeMap<String, Check>;
@@ -42,7 +43,7 @@ pub(super) struct LocalService {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Registration {
     pub(super) source: Source,
-    #[serde(with = "as_spec")]
+    #[serde(with = "super::saved_service")]
     pub(super) definition: Service,
     /// The requested status, initially taken from `definition`.
     #[serde(with = "as_text")]
@@ -358,6 +359,6 @@ impl Registration {
 }
 
 /// Returns a service's address and port. Check results are valid only while both stay the same.
-pub(crate) fn endpoint(service: &Service) -> (String, u16) {
-    (service.address().unwrap_or_default().to_owned(), service.port())
+pub(crate) fn endpoint(service: &Service) -> (Location, u16) {
+    (location(service).clone(), service.port())
 }

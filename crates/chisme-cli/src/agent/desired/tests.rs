@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chisme::{MAX_RECORD_BYTES, Service, ServiceStatus};
-use chisme_proto::outlives_node;
+use chisme_proto::agent_details;
 use serde_json::{Value, json};
 
 use super::change::{
@@ -115,7 +115,10 @@ fn service_of_a_leader_does_not_outlive_a_restarted_agent() {
     }
     host.apply(Change::EndCandidacy("job".to_owned()));
     let record = host.state.record();
-    assert_eq!(["job", "web"].map(|id| outlives_node(&record.services[id])), [false, true]);
+    assert_eq!(
+        ["job", "web"].map(|id| agent_details(&record.services[id]).outlives_node),
+        [false, true]
+    );
     let (mut restarted, _) = Host::restarted(&host.file());
     assert_eq!(restarted.state.end_terms(), ["job"]);
 }
@@ -369,6 +372,17 @@ fn reasons_never_make_the_record_too_large() {
     let record = host.state.record();
     assert!((MAX_RECORD_BYTES / 2..MAX_RECORD_BYTES).contains(&record.encoded_len()));
     assert!(record.services.values().all(|service| service.status() == ServiceStatus::Starting));
+}
+
+#[test]
+fn full_record_still_shows_maintenance() {
+    let mut host = Host::new();
+    // The tag and service counts, the key and the two length prefixes take up 7 bytes.
+    host.apply(Change::ReplaceTags([("a".to_owned(), "v".repeat(MAX_RECORD_BYTES - 7))].into()));
+    host.apply(Change::StartMaintenance { scope: Scope::Node, reason: "🔧".repeat(500) });
+    let record = host.state.record();
+    assert_eq!(record.check(), Ok(()));
+    assert_eq!(record.maintenance, Some("🔧".repeat(119) + "…"));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use chisme::{Cluster, MAX_RECORD_BYTES};
+use chisme::Cluster;
 use chisme_proto::Record;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use crate::agent::checks::location::{is_in_container, locate, translated_address};
 use crate::agent::checks::tcp::Dialer;
 use crate::agent::desired::change::MAX_CHECKS;
-use crate::agent::desired::record::has_own_address;
+use crate::agent::desired::record::Room;
 
 /// A service's ID and port.
 type Key = (String, u16);
@@ -46,7 +46,7 @@ impl Locations {
             return;
         }
         for service in record().services.values() {
-            if has_own_address(service) || service.port() == 0 {
+            if service.address().is_some() || service.port() == 0 {
                 continue;
             }
             let key = (service.id().to_owned(), service.port());
@@ -71,16 +71,15 @@ impl Locations {
 
     /// Adds the detected addresses to a record, as space allows.
     pub(super) fn add_to(&self, mut record: Record) -> Record {
-        let mut room = MAX_RECORD_BYTES.saturating_sub(record.encoded_len());
+        let mut room = Room::left_in(&record);
         for ((id, port), location) in &self.services {
             let Some(address) = location.address.map(|ip| ip.to_string()) else { continue };
             if let Some(service) = record.services.get(id)
-                && !has_own_address(service)
+                && service.address().is_none()
                 && service.port() == *port
-                && let Some(rest) = room.checked_sub(address.len())
             {
-                room = rest;
-                record.services.insert(service.clone().with_address(&address));
+                let located = service.clone().with_address(&address);
+                room.replace(&mut record, located);
             }
         }
         record

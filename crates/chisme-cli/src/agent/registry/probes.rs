@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chisme::Cluster;
+use chisme_proto::Location;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -31,7 +32,7 @@ pub(super) struct Probes {
 
 struct Running {
     /// The service's address and port. The probe is restarted if either changes.
-    endpoint: Option<(String, u16)>,
+    endpoint: Option<(Location, u16)>,
     /// The probe task, which is aborted on drop.
     _task: JoinSet<()>,
 }

@@ -11,13 +11,12 @@ use std::time::{Duration, SystemTime};
 
 use chisme::internal::{InstanceExt, MemberExt};
 use chisme_proto::{
-    MemberState, NodeName, Reachability, Record, RecordError, Session, is_unchecked,
-    mark_as_unchecked,
+    Location, MemberState, NodeAddresses, NodeName, Reachability, Record, RecordError, Session,
+    agent_details, agent_details_mut, location, with_location,
 };
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::down_cause::DownCause;
-use super::maintenance;
 
 /// A cluster member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,6 +102,11 @@ pub(crate) struct Service {
     /// addresses.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) address: String,
+    /// Present if the service uses only some of its member's addresses: `ipv4`, `ipv6`, or `first`
+    /// for IPv4 if the caller can reach it, and otherwise IPv6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(crate) node_addresses: Option<String>,
     /// The service's tags.
     #[serde(default)]
     #[cfg_attr(test, schema(required))]
@@ -118,9 +122,14 @@ pub(crate) struct Service {
     /// `starting`, `running`, `draining`, `paused`, `failing` or `warning`.
     #[cfg_attr(test, schema(schema_with = schema::service_status))]
     pub(crate) status: String,
+    /// Why the agent has given the service its status, such as `HTTP status 500` for a failing
+    /// health check. Absent if there is nothing to explain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(crate) reason: Option<String>,
     /// The service's weight in weighted selection.
     pub(crate) weight: u16,
-    /// Free-form key-value metadata. If an agent's health check fails, `check` holds the reason.
+    /// Free-form key-value metadata.
     #[serde(default)]
     #[cfg_attr(test, schema(required))]
     pub(crate) metadata: BTreeMap<String, String>,
@@ -175,7 +184,7 @@ impl Member {
             same_host: member.is_on_this_host && !member.is_local,
             rtt_us: member.rtt().map(|rtt| u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX)),
             record_unknown: !member.is_record_known,
-            maintenance: maintenance::reason(member).map(str::to_owned),
+            maintenance: member.maintenance().map(str::to_owned),
             tags: BTreeMap::new(),
             services: Vec::new(),
         }
@@ -194,7 +203,7 @@ fn reachability(member: &chisme::Member) -> Reachability {
 impl From<chisme::Member> for Member {
     fn from(member: chisme::Member) -> Self {
         Self {
-            tags: maintenance::other_tags(&member),
+            tags: member.tags().to_map(),
             services: member.services().map(Service::from).collect(),
             ..Self::without_record(&member)
         }
@@ -219,9 +228,7 @@ impl TryFrom<Member> for chisme::Member {
             None => Reachability::Reachable,
         };
         let mut record = Record::default().with_tags((&json.tags).into());
-        if let Some(reason) = &json.maintenance {
-            record.tags.insert(maintenance::TAG, reason);
-        }
+        record.maintenance = json.maintenance;
         for service in json.services {
             record = record.with_service(service.try_into().map_err(|e| invalid("services", e))?);
         }
@@ -258,13 +265,18 @@ impl From<&chisme_proto::Service> for Service {
             name: service.name().to_owned(),
             id: service.id().to_owned(),
             address: service.address().unwrap_or_default().to_owned(),
+            node_addresses: match location(service) {
+                Location::Own(_) | Location::Node(NodeAddresses::All) => None,
+                Location::Node(some) => Some(some.to_string()),
+            },
             tags: service.tags().to_vec(),
             version: service.version().unwrap_or_default().to_owned(),
             port: service.port(),
             status: service.status().to_string(),
+            reason: service.reason().map(str::to_owned),
             weight: service.weight(),
             metadata: service.metadata().to_map(),
-            unchecked: is_unchecked(service),
+            unchecked: agent_details(service).is_unchecked,
         }
     }
 }
@@ -284,9 +296,12 @@ impl TryFrom<Service> for chisme_proto::Service {
         if !json.id.is_empty() {
             service = service.with_id(&json.id);
         }
-        if json.unchecked {
-            service = mark_as_unchecked(service);
+        if let Some(Ok(addresses)) = json.node_addresses.map(|text| text.parse()) {
+            service = with_location(service, Location::Node(addresses));
         }
+        let details = agent_details_mut(&mut service);
+        details.reason = json.reason.map(String::into_boxed_str);
+        details.is_unchecked = json.unchecked;
         Ok(service)
     }
 }

@@ -7,7 +7,6 @@ use chisme::Service;
 use chisme_terminal::complain;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::api::services::FAILURE_KEY;
 use crate::client::connection::{MAX_WAIT_TIMEOUT, find_agent};
 use crate::config::flags::{Target, WaitArgs};
 
@@ -72,7 +71,7 @@ fn why_not_running(service: &Service) -> Option<String> {
         return None;
     }
     let problem = format!("{} is {} on this node", service.id(), service.status());
-    match service.metadata().get(FAILURE_KEY) {
+    match service.reason() {
         Some(reason) => Some(format!("{problem} ({reason})")),
         None => Some(problem),
     }

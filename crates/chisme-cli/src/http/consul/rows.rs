@@ -12,18 +12,15 @@ use std::collections::BTreeMap;
 
 use chisme::internal::MemberExt;
 use chisme::{Instance, Member, MemberState, NodeName, Service, ServiceStatus};
+use chisme_proto::agent_details;
 use serde::Serialize;
-use serde_json::Value;
 
 use super::blocking_query::index_of;
 use crate::agent::consul::check_status::CheckStatus;
-use crate::agent::consul::definition::{EXTRA_PREFIX, TAG_OVERRIDE_KEY, TAGGED_ADDRESSES_KEY};
 use crate::agent::desired::change::Scope;
 use crate::agent::desired::check::Check;
 use crate::agent::desired::state::DesiredState;
-use crate::api::maintenance;
 use crate::api::service_tags::tags;
-use crate::api::services::FAILURE_KEY;
 use crate::dns::host_name;
 use crate::http::access::Reader;
 use crate::http::service_entries::{Entry, Exclusion};
@@ -96,11 +93,18 @@ pub(super) struct ServiceRow {
     tags: Vec<String>,
     meta: BTreeMap<String, String>,
     address: String,
-    #[cfg_attr(test, schema(value_type = Object))]
-    tagged_addresses: BTreeMap<String, Value>,
+    tagged_addresses: BTreeMap<String, AddressRow>,
     enable_tag_override: bool,
     port: u16,
     weights: Weights,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ConsulServiceAddress))]
+struct AddressRow {
+    address: String,
+    port: u16,
 }
 
 #[derive(Debug, Serialize)]
@@ -197,7 +201,7 @@ impl NodeRow {
             address: address(member),
             datacenter: cluster.to_owned(),
             tagged_addresses,
-            meta: maintenance::other_tags(member),
+            meta: member.tags().to_map(),
             create_index: 1,
             modify_index,
         }
@@ -207,7 +211,7 @@ impl NodeRow {
 impl MemberRow {
     pub(super) fn new(member: &Member, cluster: &str) -> Self {
         let addr = member.addr();
-        let mut tags = maintenance::other_tags(member);
+        let mut tags = member.tags().to_map();
         tags.insert("dc".to_owned(), cluster.to_owned());
         Self {
             name: host_name(&member.name),
@@ -230,31 +234,29 @@ impl ServiceRow {
             Some(ip) => ip.to_string(),
             None => instance.host_name().unwrap_or_default().to_owned(),
         };
-        let tagged = service.metadata().get(TAGGED_ADDRESSES_KEY);
+        let details = agent_details(service);
+        let mut tagged_addresses = BTreeMap::new();
+        for tagged in &details.tagged_addresses {
+            let row = AddressRow { address: tagged.address.clone(), port: tagged.port };
+            tagged_addresses.insert(tagged.tag.clone(), row);
+        }
         Self {
             id: service.id().to_owned(),
             service: service.name().to_owned(),
             tags: tags(service),
             meta: metadata(service),
             address,
-            tagged_addresses: tagged
-                .and_then(|json| serde_json::from_str(json).ok())
-                .unwrap_or_default(),
-            enable_tag_override: service.metadata().contains_key(TAG_OVERRIDE_KEY),
+            tagged_addresses,
+            enable_tag_override: details.enable_tag_override,
             port: service.port(),
             weights: Weights { passing: service.weight(), warning: service.weight() },
         }
     }
 }
 
-/// Returns a service's metadata plus its version. Internal keys are omitted. So is the failure
-/// reason, which appears in the check output instead.
+/// Returns a service's metadata plus its version.
 fn metadata(service: &Service) -> BTreeMap<String, String> {
     let mut metadata = service.metadata().to_map();
-    metadata.retain(|key, _| !key.starts_with(EXTRA_PREFIX));
-    if service.status() != ServiceStatus::Running {
-        metadata.remove(FAILURE_KEY);
-    }
     if let Some(version) = service.version() {
         metadata.entry("version".to_owned()).or_insert_with(|| version.to_owned());
     }
@@ -303,7 +305,7 @@ impl CheckRow {
 
     /// Returns the check of another member that is in maintenance, as its own agent lists it.
     pub(super) fn of_maintenance(member: &Member) -> Option<Self> {
-        let reason = maintenance::reason(member).filter(|_| !member.is_local)?;
+        let reason = member.maintenance().filter(|_| !member.is_local)?;
         Some(Self {
             node: host_name(&member.name),
             check_id: Scope::Node.maintenance_id(),
@@ -318,8 +320,7 @@ impl CheckRow {
     pub(super) fn of_instance(instance: &Instance, exclusion: Option<Exclusion>) -> Self {
         let service = &instance.service;
         let status = instance_health(instance, exclusion);
-        let failure =
-            service.metadata().get(FAILURE_KEY).filter(|_| status != CheckStatus::Passing);
+        let failure = service.reason().filter(|_| status != CheckStatus::Passing);
         let failure = exclusion.map(Exclusion::reason).or(failure);
         Self {
             node: host_name(&instance.member.name),

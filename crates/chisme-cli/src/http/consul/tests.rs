@@ -208,10 +208,12 @@ async fn queries_wake_for_each_field_of_a_service() {
         "name": ["Web", "db"],
         "id": ["web-2"],
         "address": ["10.9.9.9", "127.0.0.1"],
+        "node_addresses": ["ipv6"],
         "tags": [["primary"]],
         "version": ["2.0"],
         "port": [81],
         "status": ["warning", "draining"],
+        "reason": ["HTTP status 500"],
         "weight": [2, 0],
         "metadata": [{ "shard": "7" }],
     });
@@ -237,6 +239,13 @@ async fn queries_wake_for_each_change_of_a_member() {
     }
     lab.put("/v1/tags", &json!({ "zone": "west" })).await;
     lab.expect_wakeups("the agent's zone", 1).await;
+
+    for reason in [Some(""), Some("new disk"), None] {
+        let mut record = web();
+        record.maintenance = reason.map(str::to_owned);
+        publish(&lab.peers[0], record).await;
+        lab.expect_wakeups("a peer's maintenance", 1).await;
+    }
 
     let newcomer = node(&lab.network, "e", "e").await;
     lab.expect_wakeups("a member without services joins", 1).await;

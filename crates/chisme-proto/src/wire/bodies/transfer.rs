@@ -143,7 +143,7 @@ fn range_of(index: u16, content_len: usize) -> Range<usize> {
 }
 
 fn fragment_count(len: usize) -> u16 {
-    u16::try_from(len.div_ceil(FRAGMENT_BYTES)).expect("content has at most 277 fragments")
+    u16::try_from(len.div_ceil(FRAGMENT_BYTES)).expect("content has at most 279 fragments")
 }
 
 /// Requests a record, delta or message. A record or delta request may be answered with a full

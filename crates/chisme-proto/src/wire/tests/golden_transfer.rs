@@ -8,7 +8,10 @@ use crate::wire::{
     Body, Checkpoint, ContentId, Fragment, FragmentSet, Item, Kind, Origin, Request, apply_delta,
     delta_between, message_from_bytes, message_to_bytes, parse, record_to_bytes,
 };
-use crate::{MAX_MESSAGE_BYTES, MAX_NAME_LEN, Record, Service, ServiceStatus, Session};
+use crate::{
+    AgentDetails, Location, MAX_MESSAGE_BYTES, MAX_NAME_LEN, NodeAddresses, Record, Service,
+    ServiceStatus, Session, TaggedAddress,
+};
 
 const FIXTURE: &str = include_str!("golden_transfer.txt");
 
@@ -41,7 +44,7 @@ fn record_content() {
     let bytes = record_to_bytes(&record, None);
     check(FIXTURE, "content", &hex(&bytes));
     assert_eq!(read_record(&bytes), Ok(record.clone()));
-    // Later versions may append fields after the candidacies. An unknown status is read as Paused.
+    // A later release may append fields, and may add a status, which is read as Paused.
     let mut longer = bytes.clone();
     longer.extend([0, 9]);
     assert_eq!(read_record(&longer), Ok(record));
@@ -52,17 +55,63 @@ fn record_content() {
 }
 
 #[test]
+fn record_of_an_agent() {
+    let wan = TaggedAddress { tag: "wan".to_owned(), address: "a.example".to_owned(), port: 443 };
+    let mut lines = Vec::new();
+    for agent in [
+        AgentDetails { outlives_node: true, ..AgentDetails::default() },
+        AgentDetails { is_unchecked: true, ..AgentDetails::default() },
+        AgentDetails { enable_tag_override: true, ..AgentDetails::default() },
+        AgentDetails { reason: Some("HTTP status 500".into()), ..AgentDetails::default() },
+        AgentDetails { tagged_addresses: [wan].into(), ..AgentDetails::default() },
+    ] {
+        lines.push(round_trip(Record::default().with_service(Service { agent, ..web() })));
+    }
+    check(FIXTURE, "content: each detail of an agent", &lines.join("\n"));
+
+    let maintenance = Record { maintenance: Some("disk".to_owned()), ..Record::default() };
+    check(FIXTURE, "content: maintenance", &round_trip(maintenance));
+}
+
+#[test]
+fn service_locations() {
+    let mut lines = Vec::new();
+    for &addresses in NodeAddresses::ALL {
+        let service = Service { location: Location::Node(addresses), ..web() };
+        lines.push(round_trip(Record::default().with_service(service)));
+    }
+    check(FIXTURE, "content: each choice of the node's addresses", &lines.join("\n"));
+}
+
+#[test]
+fn later_release_can_add_a_field_and_a_flag_to_a_service() {
+    let record = Record::default().with_service(web()).with_service(web().with_id("web-2"));
+    let mut bytes = record_to_bytes(&record, None);
+    // The first service's length follows the counts of tags and services. The service ends with its
+    // flags, an absent reason and no tagged addresses.
+    let end = 3 + usize::from(bytes[2]);
+    bytes[end - 3] |= 0x40;
+    bytes.splice(end..end, [7, 7]);
+    bytes[2] += 2;
+    assert_eq!(read_record(&bytes), Ok(record));
+}
+
+fn web() -> Service {
+    Service::new("web", 80)
+}
+
+/// Checks that a record is read as it was written, and returns its bytes as hexadecimal digits.
+fn round_trip(record: Record) -> String {
+    let bytes = record_to_bytes(&record, None);
+    assert_eq!(read_record(&bytes), Ok(record));
+    hex(&bytes)
+}
+
+#[test]
 fn service_statuses() {
     let mut lines = Vec::new();
-    for status in [
-        ServiceStatus::Starting,
-        ServiceStatus::Running,
-        ServiceStatus::Draining,
-        ServiceStatus::Paused,
-        ServiceStatus::Failing,
-    ] {
-        let record = Record::default().with_service(Service::new("web", 80).with_status(status));
-        lines.push(hex(&record_to_bytes(&record, None)));
+    for &status in ServiceStatus::ALL {
+        lines.push(round_trip(Record::default().with_service(web().with_status(status))));
     }
     check(FIXTURE, "content: each service status", &lines.join("\n"));
 }

@@ -45,7 +45,8 @@ proptest! {
     fn encoded_record_round_trips(record in a_record()) {
         assert_eq!(record.check(), Ok(()));
         let bytes = record_to_bytes(&record, None);
-        assert_eq!(bytes.len(), record.encoded_len());
+        // Three bytes say that there is no maintenance, no candidacy and no address.
+        assert_eq!(bytes.len(), record.encoded_len() + 3);
         assert_eq!(read_record(&bytes), Ok(record));
     }
 
@@ -106,6 +107,21 @@ fn one_value_may_use_the_whole_record() {
     let longer = Record::default().with_tags([("a", longest + "v")].into());
     assert_eq!(longer.check(), Err(RecordError::TooLarge { bytes: MAX_RECORD_BYTES + 1 }));
     assert!(read_record(&record_to_bytes(&longer, None)).is_err());
+}
+
+#[test]
+fn full_record_keeps_the_flags_of_its_services() {
+    let mut record = Record::default();
+    for id in 0..3_000 {
+        let mut service = Service::new(&format!("{id:04}"), 80);
+        service.agent.outlives_node = true;
+        service.agent.is_unchecked = true;
+        record.services.insert(service);
+    }
+    let padding = "v".repeat(MAX_RECORD_BYTES - record.encoded_len() - 5);
+    record.tags.insert("a", &padding);
+    assert_eq!(record.encoded_len(), MAX_RECORD_BYTES);
+    assert!(read_record(&record_to_bytes(&record, None)) == Ok(record), "it is another");
 }
 
 #[test]
