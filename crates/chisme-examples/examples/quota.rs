@@ -28,7 +28,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use chisme::{Cluster, Cookie, Owners, Received, Service, Term, shutdown_signal};
+use chisme::{Cluster, Cookie, Owners, Quorum, Received, Service, Term, shutdown_signal};
 #[cfg(test)]
 use chisme_faults::net::{TcpListener, TcpStream};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -113,7 +113,9 @@ impl Quota {
     ) -> anyhow::Result<Arc<Self>> {
         let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?;
         let (counts, cached_limits) = Default::default();
-        let owners = cluster.own_keys(Service::new(SERVICE, port), max_instances).await?;
+        let owners = cluster
+            .own_keys(Service::new(SERVICE, port), Quorum::majority_of(max_instances))
+            .await?;
         Ok(Arc::new(Self {
             cluster,
             listener,
@@ -274,7 +276,8 @@ impl Quota {
 
     async fn bill(&self) -> anyhow::Result<()> {
         loop {
-            let leader = self.cluster.lead("billing", self.max_instances).await?;
+            let leader =
+                self.cluster.lead("billing", Quorum::majority_of(self.max_instances)).await?;
             while leader.is_held() {
                 lock(&self.database).billed.push(leader.term());
                 sleep(BILLING_INTERVAL).await;

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 
 use anyhow::Context;
-use chisme::{Cluster, Cookie, Owners, Service, shutdown_signal};
+use chisme::{Cluster, Cookie, Owners, Quorum, Service, shutdown_signal};
 
 const SHARDS: u64 = 64;
 const MAX_INSTANCES: usize = 3;
@@ -44,7 +44,8 @@ pub(crate) async fn run(
     mut say: impl FnMut(String),
 ) -> anyhow::Result<()> {
     let mut end = pin!(end);
-    let owners = cluster.own_keys(Service::new(SERVICE, PORT), MAX_INSTANCES).await?;
+    let owners =
+        cluster.own_keys(Service::new(SERVICE, PORT), Quorum::majority_of(MAX_INSTANCES)).await?;
     let mut owned = BTreeSet::new();
     loop {
         tokio::select! {

@@ -19,7 +19,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use chisme::{Cluster, Cookie, shutdown_signal};
+use chisme::{Cluster, Cookie, Quorum, shutdown_signal};
 
 const MAX_CANDIDATES: usize = 3;
 
@@ -105,7 +105,7 @@ async fn work(
     say: &mut impl FnMut(String),
 ) -> anyhow::Result<()> {
     let name = cluster.name();
-    let candidacy = cluster.candidacy("job", MAX_CANDIDATES).await?;
+    let candidacy = cluster.candidacy("job", Quorum::majority_of(MAX_CANDIDATES)).await?;
     loop {
         let leader = candidacy.elected().await?;
         let token = leader.term().get();

@@ -38,6 +38,20 @@ fn silent_candidate_votes_until_its_connection_closes() {
 }
 
 #[test]
+fn candidacy_needs_exactly_one_valid_mode() {
+    let loopback = Loopback::new();
+    let (agent, _) = agent(&loopback, 1, &[]);
+    for request in [
+        json!({}),
+        json!({ "max_candidates": 1 }),
+        json!({ "max_candidates": 3, "allow_split_brain": true }),
+    ] {
+        let refusal = Candidate::connect(&agent, &request).err().expect("refused");
+        assert!(refusal.contains("allow_split_brain"), "{refusal}");
+    }
+}
+
+#[test]
 #[ignore = "slow: waits for a long lease"]
 fn neither_a_closed_connection_nor_a_leaving_agent_shortens_a_term() {
     for closes in [true, false] {

@@ -48,7 +48,7 @@ fn page_shows_a_partition_while_it_lasts() {
     until("the mark is gone", || !is_marked(&mut browser));
     for (agent, name) in agents.iter().zip(["n1", "n2"]) {
         agent
-            .run(&["run", "--leader", name, "--max-candidates", "1", "--", "sleep", "1"])
+            .run(&["run", "--leader", name, "--allow-split-brain", "--", "sleep", "1"])
             .expect_success();
         browser.expect(&format!("{name}@chisme.test is the leader of the job {name}"));
     }

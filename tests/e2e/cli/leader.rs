@@ -169,9 +169,12 @@ fn command_propagates_the_program_exit_status() {
         .run(&["run", "--leader", "job", "--max-candidates=3", "--allow-split-brain", "--", "true"])
         .expect_refused(&["cannot be used with"]);
     agent
-        .run(&["run", "--leader", "job", "--max-candidates", "1", "--lease", "61s", "--", "true"])
+        .run(&["run", "--leader", "job", "--allow-split-brain", "--lease", "61s", "--", "true"])
         .expect_refused(&["1s to 60s"]);
-    let no_job = agent.run(&["run", "--max-candidates", "1", "--", "true"]);
+    agent
+        .run(&["run", "--leader", "job", "--max-candidates", "1", "--", "true"])
+        .expect_refused(&["majority of 1", "--allow-split-brain"]);
+    let no_job = agent.run(&["run", "--allow-split-brain", "--", "true"]);
     no_job.expect_refused(&["--leader"]);
     assert!(!no_job.stderr.contains("--service"), "{no_job}");
 }

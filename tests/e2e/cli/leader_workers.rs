@@ -62,7 +62,7 @@ time.sleep(600)
             let (agent, _) = agent(&loopback, 1, &[]);
             let dir = temp_dir();
             let run =
-                "run --leader job --max-candidates 1 --lease 4s --stop-timeout 1s -- python3 -c";
+                "run --leader job --allow-split-brain --lease 4s --stop-timeout 1s -- python3 -c";
             let mut arguments: Vec<&str> = run.split(' ').collect();
             arguments.extend([PROGRAM, dir.path().to_str().expect("valid UTF-8"), survivor]);
             let command = cli::start(agent.dir(), &arguments);

@@ -97,7 +97,7 @@ fn term_outlasts_silence() -> bool {
     let fixture = AgentFixture::new();
     let agent = fixture.start(SHORT_FREEZE);
     let server = serve(&fixture, &agent);
-    let request = json!({ "max_candidates": 1, "service": "web" });
+    let request = json!({ "allow_split_brain": true, "service": "web" });
     let mut leader = Candidate::connect(&agent, &request).expect("the agent accepts the candidate");
     let term = leader.elected()["term"].clone();
     let _hang = server.lock();
@@ -121,7 +121,7 @@ fn term_outlasts_full_queue() -> bool {
     let addr = listener.local_addr().expect("a local address");
     let check = json!({ "target": "port", "interval": "4s" });
     put(&agent, "/v1/services/web", &json!({ "port": addr.port(), "check": check }));
-    let request = json!({ "max_candidates": 1, "service": "web" });
+    let request = json!({ "allow_split_brain": true, "service": "web" });
     let mut leader = Candidate::connect(&agent, &request).expect("the agent accepts the candidate");
     let term = leader.elected()["term"].clone();
     leads_until_check_fails(&fixture, &mut leader, &term, || {

@@ -318,7 +318,7 @@ fn program_ends_when_its_supervisor_is_killed() {
     let loopback = Loopback::new();
     let (agent, _) = agent(&loopback, 1, &[]);
     let port = loopback.service(1).port();
-    for role in [&["--service", "web:80"][..], &["--leader", "job", "--max-candidates", "1"]] {
+    for role in [&["--service", "web:80"][..], &["--leader", "job", "--allow-split-brain"]] {
         let script = shell_with_server(port);
         let mut run = start(agent.dir(), &[&["run"], role, &["--", "sh", "-c", &script]].concat());
         let supervisor = parse_pid(&run.expect("supervisor="));
@@ -356,7 +356,7 @@ fn earlier_child_of_chisme_run_keeps_running() {
     let (agent, _) = agent(&loopback, 1, &[]);
     let port = loopback.service(1).port();
     let server = web(&port.to_string()).join(" ");
-    let run = format!("{CHISME} run --leader job --max-candidates 1 -- true");
+    let run = format!("{CHISME} run --leader job --allow-split-brain -- true");
     let script = format!("{server} & echo server=$!; exec {run}");
     let mut shell = Command::new("sh");
     let mut run =

@@ -128,7 +128,8 @@ fn refusals_during_a_leave() -> usize {
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "passing"));
     // Acquire leadership to prolong the shutdown, because the agent waits for local leaders to stop
     // before it exits.
-    let mut candidate = Candidate::connect(&agent, &json!({ "max_candidates": 1 })).expect("valid");
+    let mut candidate =
+        Candidate::connect(&agent, &json!({ "allow_split_brain": true })).expect("valid");
     candidate.elected();
     agent.signal(Signal::TERM);
     let refusal = until_some("the agent is leaving", || {

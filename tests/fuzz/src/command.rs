@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use arbitrary::Arbitrary;
 use chisme_proto::{
     CandidacyCommand, CandidacyId, ClusterName, Command, Encryption, Endpoints, Goal, Handover,
-    KeyChange, KeyRing, LeaseTime, RecordEdit, RequestId, Service, ServiceStatus, Sibling,
-    StretchedCookie,
+    KeyChange, KeyRing, LeaseTime, QuorumMode, RecordEdit, RequestId, Service, ServiceStatus,
+    Sibling, StretchedCookie,
 };
 
 use crate::{NAMES, addr, contact, identity, name, numbered_cookie, pick};
@@ -125,10 +125,12 @@ fn candidacy_command(is_job: bool, how: u8) -> CandidacyCommand {
     } else {
         Goal::OwnKeys { service: "carts".to_owned(), instance: "k0".to_owned(), hash_seed: 0 }
     };
+    let lease = LeaseTime::MIN;
     match how % 8 {
         0 => CandidacyCommand::Withdraw,
-        bound @ 1..=3 => {
-            CandidacyCommand::Begin { goal, bound: bound.into(), lease: LeaseTime::MIN }
+        1 => CandidacyCommand::Begin { goal, mode: QuorumMode::AllowSplitBrain, lease },
+        bound @ 2..=3 => {
+            CandidacyCommand::Begin { goal, mode: QuorumMode::MajorityOf(bound.into()), lease }
         }
         4 => CandidacyCommand::Yielded(Handover::All),
         _ => CandidacyCommand::Campaign,

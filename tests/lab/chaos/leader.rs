@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use chisme::{Cluster, Cookie, shutdown_signal};
+use chisme::{Cluster, Cookie, Quorum, shutdown_signal};
 
 const INTERVAL: Duration = Duration::from_millis(25);
 
@@ -36,7 +36,7 @@ async fn main() -> anyhow::Result<()> {
 }
 
 async fn report_terms(cluster: &Cluster, nodes: usize) -> anyhow::Result<()> {
-    let candidacy = cluster.candidacy("job", nodes).await?;
+    let candidacy = cluster.candidacy("job", Quorum::majority_of(nodes)).await?;
     loop {
         let leader = candidacy.elected().await?;
         loop {

@@ -158,7 +158,7 @@ echo "ok: a deployment waits for a slow start, stops at a bad release, and can b
 on one systemctl stop billing
 expect prints 'the service billing is draining' on one journalctl --unit chisme
 expect not on one systemctl is-failed billing
-on one sed -i 's/--service/--leader billing --max-candidates 1 &/' /etc/systemd/system/billing.service
+on one sed -i 's/--service/--leader billing --allow-split-brain &/' /etc/systemd/system/billing.service
 on one sh -ec 'systemctl daemon-reload; systemctl start billing'
 eventually billing_answers
 echo "ok: a service and a leader run as their own user, who cannot open the control socket"

@@ -4,7 +4,7 @@
 
 use std::alloc::System;
 
-use chisme::{Cluster, Service};
+use chisme::{Cluster, Quorum, Service};
 use chisme_sim::secs;
 use chisme_test::{Network, cookie};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
@@ -32,7 +32,7 @@ async fn start(network: &Network, service: &str, host: &str) -> Cluster {
 async fn use_features(node: &Cluster, peer: &Cluster, name: &str) {
     let _readers = (node.events(), node.watch(name), node.watch_members(), node.subscribe(name));
     let _registration = node.register(Service::new(name, 81)).await.expect("a valid service");
-    let _candidacy = node.candidacy(name, 3).await.expect("a valid job");
+    let _candidacy = node.candidacy(name, Quorum::majority_of(3)).await.expect("a valid job");
     node.ping(peer.name()).await.expect("the peer answers");
     node.connect(peer.name().host()).await.expect("the peer answers");
     node.publish(name, "hello").await.expect("the peer confirms");

@@ -27,9 +27,9 @@ async fn leader_with_successor() -> (Lab, Leader, Candidacy) {
     let mut lab = Lab::new(1);
     let cluster = node("a", lab.network.host("a")).start().await.expect("start the node");
     let voter = node("b", lab.network.host("b")).start().await.expect("start the node");
-    let witness = voter.candidacy("job", 3).await.expect("valid arguments");
-    let leader = cluster.lead("job", 3).await.expect("two are a majority");
-    lab.start("c", &Spec::candidate(3)).await;
+    let witness = voter.candidacy("job", Quorum::majority_of(3)).await.expect("valid arguments");
+    let leader = cluster.lead("job", Quorum::majority_of(3)).await.expect("two are a majority");
+    lab.start("c", &Spec::candidate(Quorum::majority_of(3))).await;
     sleep(secs(5)).await;
     (lab, leader, witness)
 }
@@ -39,7 +39,11 @@ async fn candidacy_is_elected_as_a_branch_of_a_select_loop() {
     // Simulate a server loop. `idle` is the time spent waiting for each request, and `busy` is the
     // time spent handling it.
     for (idle, busy) in [(millis(5), millis(0)), (millis(1), secs(1))] {
-        let candidacy = single_node().await.candidacy("job", 1).await.expect("valid arguments");
+        let candidacy = single_node()
+            .await
+            .candidacy("job", Quorum::allow_split_brain())
+            .await
+            .expect("valid arguments");
         let start = Instant::now();
         let leader = loop {
             assert!(start.elapsed() < secs(5), "it is not elected");
@@ -56,9 +60,9 @@ async fn candidacy_is_elected_as_a_branch_of_a_select_loop() {
 
 #[tokio::test(start_paused = true)]
 async fn unawaited_candidacy_still_votes() {
-    let mut lab = Lab::of(1, 2, &Spec::candidate(3)).await;
+    let mut lab = Lab::of(1, 2, &Spec::candidate(Quorum::majority_of(3))).await;
     let cluster = node("c", lab.network.host("c")).start().await.expect("start the node");
-    let witness = cluster.candidacy("job", 3).await.expect("valid arguments");
+    let witness = cluster.candidacy("job", Quorum::majority_of(3)).await.expect("valid arguments");
     assert!(timeout(secs(1), witness.elected()).await.is_err());
     lab.wait_for_leader().await;
     lab.end(lab.leader().expect("a leader"), End::PowerOff).await;
@@ -67,7 +71,7 @@ async fn unawaited_candidacy_still_votes() {
 
 #[tokio::test(start_paused = true)]
 async fn unclaimed_term_is_released() {
-    let quorum = Quorum::new(3).lease(secs(60));
+    let quorum = Quorum::majority_of(3).lease(secs(60));
     let network = Network::new(1);
     let mut candidacies = Vec::new();
     for host in ["a", "b"] {
@@ -83,7 +87,11 @@ async fn unclaimed_term_is_released() {
 
 #[tokio::test(start_paused = true)]
 async fn reelection_skips_the_initial_lease_wait() {
-    let candidacy = single_node().await.candidacy("job", 1).await.expect("valid arguments");
+    let candidacy = single_node()
+        .await
+        .candidacy("job", Quorum::allow_split_brain())
+        .await
+        .expect("valid arguments");
     let first = candidacy.elected().await.expect("the node runs");
     assert!(timeout(secs(10), candidacy.elected()).await.is_err(), "a term has one guard");
     let first_term = first.term();
@@ -99,7 +107,8 @@ async fn new_candidacy_waits_one_lease_even_on_a_long_running_node() {
     sleep(secs(60)).await;
     for _ in 0..2 {
         let start = Instant::now();
-        let _leader = cluster.lead("job", 1).await.expect("a lone node is elected");
+        let _leader =
+            cluster.lead("job", Quorum::allow_split_brain()).await.expect("a lone node is elected");
         assert!(start.elapsed() >= millis(2_500));
     }
 }
@@ -117,7 +126,8 @@ async fn stale_leader_guard_does_not_block_a_successor() {
 #[tokio::test(start_paused = true)]
 async fn work_can_check_the_term_that_cancels_it() {
     let cluster = single_node().await;
-    let leader = cluster.lead("job", 1).await.expect("a lone node is elected");
+    let leader =
+        cluster.lead("job", Quorum::allow_split_brain()).await.expect("a lone node is elected");
     let work = async {
         assert!(leader.is_held());
         cluster.leave().await;
@@ -133,8 +143,12 @@ async fn work_can_check_the_term_that_cancels_it() {
 #[tokio::test(start_paused = true)]
 async fn each_clone_of_owners_sees_a_change() {
     let cluster = single_node().await;
-    let owners =
-        Arc::new(cluster.own_keys(Service::new("carts", 1), 1).await.expect("valid arguments"));
+    let owners = Arc::new(
+        cluster
+            .own_keys(Service::new("carts", 1), Quorum::allow_split_brain())
+            .await
+            .expect("valid arguments"),
+    );
     let clone = (*owners).clone();
     sleep(secs(6)).await;
     assert!(owners.owns("ada"));
@@ -157,12 +171,19 @@ async fn dropped_candidacies_end_before_the_next_call() {
     let cluster = single_node().await;
     let mut leaders = Vec::new();
     for number in 0..MAX_CANDIDACIES {
-        leaders.push(cluster.lead(&number.to_string(), 1).await.expect("a lone node is elected"));
+        leaders.push(
+            cluster
+                .lead(&number.to_string(), Quorum::allow_split_brain())
+                .await
+                .expect("a lone node is elected"),
+        );
     }
     // Dropping all guards at once produces more releases than the node's request queue can hold.
     drop(leaders);
     let last = (MAX_CANDIDACIES - 1).to_string();
-    assert!(cluster.lead(&last, 1).await.expect("the job is free").is_held());
+    assert!(
+        cluster.lead(&last, Quorum::allow_split_brain()).await.expect("the job is free").is_held()
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -175,16 +196,21 @@ async fn dropped_guard_hands_over_even_as_the_last_node_handle() {
 #[tokio::test(start_paused = true)]
 async fn waits_end_when_the_node_stops() {
     let cluster = single_node().await;
-    let candidacy = cluster.candidacy("job", 3).await.expect("valid arguments");
+    let candidacy =
+        cluster.candidacy("job", Quorum::majority_of(3)).await.expect("valid arguments");
     let (elected, ()) = tokio::join!(biased; candidacy.elected(), cluster.stop());
     assert_eq!(elected.err(), Some(Stopped));
-    assert_eq!(cluster.lead("other", 1).await.expect_err("stopped").kind(), ErrorKind::Stopped);
+    assert_eq!(
+        cluster.lead("other", Quorum::allow_split_brain()).await.expect_err("stopped").kind(),
+        ErrorKind::Stopped
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn elections_and_services_have_separate_namespaces() {
     let cluster = single_node().await;
-    let _leader = cluster.lead("job", 1).await.expect("a lone node is elected");
+    let _leader =
+        cluster.lead("job", Quorum::allow_split_brain()).await.expect("a lone node is elected");
     assert!(cluster.snapshot().services().is_empty());
     let fake = Service::new("leader/fake", 0).with_metadata("max_participants", "9");
     let _registration = cluster.register(fake).await.expect("the name is not reserved");
@@ -205,10 +231,16 @@ async fn full_record_leaves_room_for_all_candidacies() {
     let mut candidacies = Vec::new();
     for number in 0..MAX_CANDIDACIES {
         candidacies.push(
-            cluster.candidacy(&format!("{number:0128}"), 256).await.expect("valid arguments"),
+            cluster
+                .candidacy(&format!("{number:0128}"), Quorum::majority_of(256))
+                .await
+                .expect("valid arguments"),
         );
     }
-    assert_invalid(cluster.lead("one-more", 1).await.err(), &CandidacyError::TooMany.to_string());
+    assert_invalid(
+        cluster.lead("one-more", Quorum::allow_split_brain()).await.err(),
+        &CandidacyError::TooMany.to_string(),
+    );
     sleep(secs(5)).await;
     assert_eq!(peer.jobs().len(), MAX_CANDIDACIES);
 }
@@ -216,18 +248,26 @@ async fn full_record_leaves_room_for_all_candidacies() {
 #[tokio::test(start_paused = true)]
 async fn invalid_arguments_are_refused() {
     let cluster = single_node().await;
-    assert_invalid(cluster.lead("job", 0).await.err(), &CandidacyError::Bound(0).to_string());
-    let too_many = cluster.own_keys(Service::new("carts", 1), 65).await;
+    assert_invalid(
+        cluster.lead("job", Quorum::majority_of(0)).await.err(),
+        &CandidacyError::Bound(0).to_string(),
+    );
+    let of_one = Quorum::majority_of(1);
+    assert_invalid(cluster.lead("job", of_one).await.err(), "allow_split_brain");
+    assert_invalid(cluster.own_keys(Service::new("carts", 1), of_one).await.err(), "majority of 1");
+    let too_many = cluster.own_keys(Service::new("carts", 1), Quorum::majority_of(65)).await;
     assert_invalid(too_many.err(), &CandidacyError::Bound(65).to_string());
     let name = CandidacyError::Name("a b".to_owned());
-    assert_invalid(cluster.lead("a b", 1).await.err(), &name.to_string());
+    assert_invalid(cluster.lead("a b", Quorum::allow_split_brain()).await.err(), &name.to_string());
     for lease in [millis(999), millis(60_001)] {
-        let refused = cluster.lead("job", Quorum::new(1).lease(lease)).await;
+        let refused = cluster.lead("job", Quorum::allow_split_brain().lease(lease)).await;
         assert_invalid(refused.err(), "lease");
     }
-    let leader = cluster.lead("job", 1).await.expect("a lone node is elected");
+    let leader =
+        cluster.lead("job", Quorum::allow_split_brain()).await.expect("a lone node is elected");
     let twice = CandidacyError::AlreadyCandidate(Subject::Job("job".to_owned()));
-    let error = cluster.lead("job", 1).await.expect_err("a second candidacy");
+    let error =
+        cluster.lead("job", Quorum::allow_split_brain()).await.expect_err("a second candidacy");
     assert_eq!((error.kind(), error.to_string()), (ErrorKind::AlreadyExists, twice.to_string()));
     sleep(secs(5)).await;
     assert!(leader.is_held(), "the refused call has not withdrawn the first");
@@ -236,12 +276,13 @@ async fn invalid_arguments_are_refused() {
 /// After a pause of the agent, its node may run before the task that drops the candidacy.
 #[tokio::test(start_paused = true)]
 async fn proxy_stops_voting_when_its_process_dies_even_if_it_is_not_dropped() {
-    let lab = Lab::of(1, 1, &Spec::candidate(3)).await;
+    let lab = Lab::of(1, 1, &Spec::candidate(Quorum::majority_of(3))).await;
     let cluster = node("b", lab.network.host("b")).start().await.expect("start the node");
     let is_alive = Arc::new(AtomicBool::new(true));
     let shared = Arc::clone(&is_alive);
-    let proxy =
-        ProxyCandidacy::begin(&cluster, "job", 3.into(), move || shared.load(Ordering::SeqCst));
+    let proxy = ProxyCandidacy::begin(&cluster, "job", Quorum::majority_of(3), move || {
+        shared.load(Ordering::SeqCst)
+    });
     let _proxy = proxy.await.expect("valid arguments");
     lab.wait_for_leader().await;
     is_alive.store(false, Ordering::SeqCst);
@@ -254,13 +295,14 @@ async fn dropped_proxy_keeps_its_term_even_if_the_node_leaves() {
     let mut lab = Lab::new(1);
     let cluster = node("a", lab.network.host("a")).start().await.expect("start the node");
     let voter = node("b", lab.network.host("b")).start().await.expect("start the node");
-    let _witness = voter.candidacy("job", 3).await.expect("valid arguments");
-    let proxy =
-        ProxyCandidacy::begin(&cluster, "job", 3.into(), || true).await.expect("valid arguments");
+    let _witness = voter.candidacy("job", Quorum::majority_of(3)).await.expect("valid arguments");
+    let proxy = ProxyCandidacy::begin(&cluster, "job", Quorum::majority_of(3), || true)
+        .await
+        .expect("valid arguments");
     sleep(secs(3)).await;
     proxy.campaign();
     let term = proxy.elected(None).await.expect("the node runs");
-    lab.start("c", &Spec::candidate(3)).await;
+    lab.start("c", &Spec::candidate(Quorum::majority_of(3))).await;
     for _ in 0..20 {
         proxy.renew(term);
         sleep(proxy.interval()).await;

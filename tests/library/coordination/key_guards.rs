@@ -21,7 +21,10 @@ const HANDOVER_TIME: Duration = millis(50);
 #[test]
 fn deployment_lets_requests_finish_and_keeps_gaps_short() {
     let gaps = for_seeds(2, async |seed| {
-        let spec = Spec { requests: Some(RequestTime::Fixed(REQUEST_TIME)), ..Spec::instance(5) };
+        let spec = Spec {
+            requests: Some(RequestTime::Fixed(REQUEST_TIME)),
+            ..Spec::instance(Quorum::majority_of(5))
+        };
         let mut lab = Lab::of(seed, 3, &spec).await;
         lab.wait_for_owners().await;
         sleep(secs(1) + renewal_phase(seed)).await;
@@ -115,7 +118,7 @@ impl Instances {
 #[tokio::test(start_paused = true)]
 async fn handover_waits_until_the_last_guard_is_dropped() {
     for cause in CAUSES {
-        let mut all = Instances::start(Quorum::new(5)).await;
+        let mut all = Instances::start(Quorum::majority_of(5)).await;
         let first = all.hold(all.moving);
         let second = all.hold(all.moving);
         all.begin_handover(cause).await;
@@ -133,7 +136,7 @@ async fn handover_waits_until_the_last_guard_is_dropped() {
 #[tokio::test(start_paused = true)]
 async fn handover_waits_for_a_fifth_of_the_lease_at_most() {
     for cause in CAUSES {
-        let mut all = Instances::start(Quorum::new(5)).await;
+        let mut all = Instances::start(Quorum::majority_of(5)).await;
         let guard = all.hold(all.moving);
         all.begin_handover(cause).await;
         guard.lost().await;
@@ -144,7 +147,7 @@ async fn handover_waits_for_a_fifth_of_the_lease_at_most() {
 
 #[tokio::test(start_paused = true)]
 async fn guard_on_a_key_that_stays_is_not_lost_and_delays_nothing() {
-    let mut all = Instances::start(Quorum::new(5)).await;
+    let mut all = Instances::start(Quorum::majority_of(5)).await;
     let guard = all.hold(all.staying);
     all.begin_handover(Cause::NewInstance).await;
     let has_moved = || all.lab.owners_of(all.moving) == ["d"];
@@ -155,7 +158,7 @@ async fn guard_on_a_key_that_stays_is_not_lost_and_delays_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn guard_stays_lost_when_its_key_returns_and_delays_only_one_handover() {
-    let mut all = Instances::start(Quorum::new(5)).await;
+    let mut all = Instances::start(Quorum::majority_of(5)).await;
     let forgotten = all.hold(all.moving);
     all.lab.network.partition(&["a"], &["b", "c", "d"]);
     forgotten.lost().await;
@@ -171,7 +174,7 @@ async fn guard_stays_lost_when_its_key_returns_and_delays_only_one_handover() {
 
 #[tokio::test(start_paused = true)]
 async fn instance_that_runs_again_during_the_wait_keeps_its_keys() {
-    let mut all = Instances::start(Quorum::new(5)).await;
+    let mut all = Instances::start(Quorum::majority_of(5)).await;
     let _guard = all.hold(all.moving);
     all.begin_handover(Cause::Drain).await;
     all.set_status("a", ServiceStatus::Running).await;
@@ -183,14 +186,14 @@ async fn instance_that_runs_again_during_the_wait_keeps_its_keys() {
 
 #[tokio::test(start_paused = true)]
 async fn claim_that_is_released_during_the_wait_does_not_hold_up_the_next_instance() {
-    let mut all = Instances::start(Quorum::new(5)).await;
+    let mut all = Instances::start(Quorum::majority_of(5)).await;
     let guard = all.hold(all.moving);
     all.begin_handover(Cause::NewInstance).await;
     guard.lost().await;
     all.lab.end("d", End::Leave).await;
     drop(guard);
 
-    all.lab.start("e", &Spec::instance(5)).await;
+    all.lab.start("e", &Spec::instance(Quorum::majority_of(5))).await;
     let owns_keys = || (0..=u8::MAX).any(|key| all.lab.owners_of(key) == ["e"]);
     assert!(all.lab.wait_until("the instance owns keys", owns_keys).await <= millis(1_000));
 }
@@ -198,7 +201,7 @@ async fn claim_that_is_released_during_the_wait_does_not_hold_up_the_next_instan
 /// The stop time of 4 s is longer than a leave may otherwise take.
 #[tokio::test(start_paused = true)]
 async fn leave_waits_for_a_guard_with_a_long_lease() {
-    let all = Instances::start(Quorum::new(5).lease(secs(20))).await;
+    let all = Instances::start(Quorum::majority_of(5).lease(secs(20))).await;
     let guard = all.hold(all.moving);
     let mut leave = pin!(all.lab.processes["a"].cluster.leave());
     timeout(millis(3_500), &mut leave).await.expect_err("the leave waits");
@@ -213,7 +216,7 @@ async fn leave_waits_for_a_guard_with_a_long_lease() {
 
 #[tokio::test(start_paused = true)]
 async fn stopped_node_holds_no_key() {
-    let all = Instances::start(Quorum::new(5)).await;
+    let all = Instances::start(Quorum::majority_of(5)).await;
     let guard = all.hold(all.moving);
     all.lab.processes["a"].cluster.stop().await;
     assert!(!guard.is_held());

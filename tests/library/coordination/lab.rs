@@ -58,11 +58,11 @@ pub(super) enum JobApi {
 }
 
 impl Spec {
-    pub(super) fn candidate(quorum: impl Into<Quorum>) -> Self {
+    pub(super) fn candidate(quorum: Quorum) -> Self {
         let name = "web".to_owned();
         Self {
             name,
-            quorum: quorum.into(),
+            quorum,
             clock_rate: 1.0,
             job: Some(JobApi::Lead),
             service: None,
@@ -71,7 +71,7 @@ impl Spec {
         }
     }
 
-    pub(super) fn instance(quorum: impl Into<Quorum>) -> Self {
+    pub(super) fn instance(quorum: Quorum) -> Self {
         Self { job: None, service: Some(Service::new("carts", 80)), ..Self::candidate(quorum) }
     }
 }
@@ -171,7 +171,7 @@ impl Lab {
         lab
     }
 
-    pub(super) async fn with_leader(seed: u64, count: usize, quorum: impl Into<Quorum>) -> Self {
+    pub(super) async fn with_leader(seed: u64, count: usize, quorum: Quorum) -> Self {
         let lab = Self::of(seed, count, &Spec::candidate(quorum)).await;
         lab.wait_for_leader().await;
         lab

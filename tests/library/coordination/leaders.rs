@@ -13,7 +13,7 @@ use crate::node;
 #[test]
 fn first_leader_is_elected_in_time() {
     let times = for_seeds(3, async |seed| {
-        Lab::of(seed, 3, &Spec::candidate(3)).await.wait_for_leader().await
+        Lab::of(seed, 3, &Spec::candidate(Quorum::majority_of(3))).await.wait_for_leader().await
     });
     expect_at_most("first election", &times, millis(3_500));
 }
@@ -28,7 +28,7 @@ fn successor_is_elected_in_time() {
     ];
     for (how, limit) in limits {
         let gaps = for_seeds(3, async |seed| {
-            let mut lab = Lab::with_leader(seed, 3, 3).await;
+            let mut lab = Lab::with_leader(seed, 3, Quorum::majority_of(3)).await;
             sleep(secs(2) + renewal_phase(seed)).await;
             let old = lab.leader().expect("a leader");
             let start = Instant::now();
@@ -44,7 +44,7 @@ fn successor_is_elected_in_time() {
 #[ignore = "slow: a long simulation"]
 async fn failover_takes_one_lease_and_handover_does_not() {
     for lease in [secs(1), secs(60)] {
-        let mut lab = Lab::with_leader(1, 5, Quorum::new(5).lease(lease)).await;
+        let mut lab = Lab::with_leader(1, 5, Quorum::majority_of(5).lease(lease)).await;
         sleep(lease).await;
         lab.end(lab.leader().expect("a leader"), End::Graceful).await;
         assert!(lab.wait_for_leader().await <= millis(200));
@@ -58,7 +58,7 @@ async fn failover_takes_one_lease_and_handover_does_not() {
 #[ignore = "slow: a long simulation"]
 async fn leader_survives_an_outage_of_40_percent_of_the_lease() {
     for lease in [secs(1), millis(2_500), secs(10), secs(15), secs(60)] {
-        let lab = Lab::with_leader(1, 3, Quorum::new(3).lease(lease)).await;
+        let lab = Lab::with_leader(1, 3, Quorum::majority_of(3).lease(lease)).await;
         let leader = lab.leader().expect("a leader");
         // Start each outage at a different point in the lease renewal cycle.
         for step in 0..8 {
@@ -76,7 +76,7 @@ async fn leader_survives_an_outage_of_40_percent_of_the_lease() {
 #[ignore = "slow: a long simulation"]
 async fn packet_loss_does_not_depose_the_leader() {
     let minutes = 100;
-    let lab = Lab::with_leader(1, 3, 3).await;
+    let lab = Lab::with_leader(1, 3, Quorum::majority_of(3)).await;
     lab.network.loss(0.3);
     sleep(secs(60 * minutes)).await;
     let changes = lab.observed().terms.len() - 1;
@@ -86,7 +86,7 @@ async fn packet_loss_does_not_depose_the_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn former_leader_does_not_take_the_job_back() {
-    let mut lab = Lab::with_leader(1, 3, 3).await;
+    let mut lab = Lab::with_leader(1, 3, Quorum::majority_of(3)).await;
     let old = lab.leader().expect("a leader");
     lab.network.partition(&[old], &lab.others(old));
     sleep(secs(15)).await;
@@ -96,7 +96,7 @@ async fn former_leader_does_not_take_the_job_back() {
     lab.network.heal();
     sleep(secs(30)).await;
     lab.end(old, End::Kill).await;
-    lab.start(old, &Spec::candidate(3)).await;
+    lab.start(old, &Spec::candidate(Quorum::majority_of(3))).await;
     sleep(secs(30)).await;
     assert_eq!(lab.observed().terms.len(), 2);
     let job = lab.job_on(old);
@@ -107,10 +107,10 @@ async fn former_leader_does_not_take_the_job_back() {
 
 #[tokio::test(start_paused = true)]
 async fn dead_candidate_is_replaced_without_being_forgotten() {
-    let mut lab = Lab::with_leader(1, 3, 3).await;
+    let mut lab = Lab::with_leader(1, 3, Quorum::majority_of(3)).await;
     let leader = lab.leader().expect("a leader");
     lab.end(lab.others(leader)[0], End::PowerOff).await;
-    lab.start("d", &Spec::candidate(3)).await;
+    lab.start("d", &Spec::candidate(Quorum::majority_of(3))).await;
     sleep(secs(20)).await;
     assert_eq!((lab.leader(), lab.observed().terms.len()), (Some(leader), 1));
     lab.end(lab.leader().expect("a leader"), End::Kill).await;
@@ -121,7 +121,7 @@ async fn dead_candidate_is_replaced_without_being_forgotten() {
 #[tokio::test(start_paused = true)]
 async fn voter_crash_during_a_campaign_does_not_delay_the_election() {
     for lifetime in (0..120).step_by(15) {
-        let spec = Spec { job: Some(JobApi::Candidacy), ..Spec::candidate(3) };
+        let spec = Spec { job: Some(JobApi::Candidacy), ..Spec::candidate(Quorum::majority_of(3)) };
         let mut lab = Lab::of(1, 3, &spec).await;
         lab.wait_for_leader().await;
         let old = lab.leader().expect("a leader");
@@ -146,8 +146,8 @@ async fn term_ends_by_the_host_clock_and_not_by_timers() {
         .await
         .expect("start the node");
     let voter = node("b", lab.network.host("b")).start().await.expect("start the node");
-    let _witness = voter.candidacy("job", 3).await.expect("valid arguments");
-    let leader = cluster.lead("job", 3).await.expect("two are a majority");
+    let _witness = voter.candidacy("job", Quorum::majority_of(3)).await.expect("valid arguments");
+    let leader = cluster.lead("job", Quorum::majority_of(3)).await.expect("two are a majority");
     lab.network.partition(&["a"], &["b"]);
     sleep(secs(1)).await;
     assert!(!leader.is_held());
@@ -158,20 +158,20 @@ async fn poorly_connected_candidate_does_not_delay_the_election() {
     let mut lab = Lab::new(1);
     lab.network.partition(&["e"], &["b", "c"]);
     lab.network.partition_oneway(&["d"], &["e"]);
-    lab.start("e", &Spec::candidate(5)).await;
+    lab.start("e", &Spec::candidate(Quorum::majority_of(5))).await;
     sleep(secs(5)).await;
     for host in ["a", "b", "c", "d"] {
-        lab.start(host, &Spec::candidate(5)).await;
+        lab.start(host, &Spec::candidate(Quorum::majority_of(5))).await;
     }
     assert!(lab.wait_for_leader().await <= millis(3_500));
 }
 
 #[tokio::test(start_paused = true)]
 async fn leader_stays_when_the_majority_grows() {
-    let mut lab = Lab::with_leader(1, 5, 5).await;
+    let mut lab = Lab::with_leader(1, 5, Quorum::majority_of(5)).await;
     let follower = lab.others(lab.leader().expect("a leader"))[0];
     lab.end(follower, End::Graceful).await;
-    lab.start(follower, &Spec::candidate(7)).await;
+    lab.start(follower, &Spec::candidate(Quorum::majority_of(7))).await;
     sleep(secs(20)).await;
     let job = lab.job_on("a");
     assert_eq!(job.majority, 4);
@@ -187,7 +187,7 @@ async fn leader_stays_when_the_majority_grows() {
 
 #[tokio::test(start_paused = true)]
 async fn too_many_candidates_are_reported_and_count_while_they_are_up() {
-    let lab = Lab::with_leader(1, 4, 3).await;
+    let lab = Lab::with_leader(1, 4, Quorum::majority_of(3)).await;
     let job = lab.job_on("a");
     assert_eq!(job.majority, 3);
     assert!(
@@ -201,7 +201,7 @@ async fn too_many_candidates_are_reported_and_count_while_they_are_up() {
 
 #[tokio::test(start_paused = true)]
 async fn too_few_candidates_are_reported() {
-    let lab = Lab::of(1, 3, &Spec::candidate(10)).await;
+    let lab = Lab::of(1, 3, &Spec::candidate(Quorum::majority_of(10))).await;
     sleep(secs(2)).await;
     assert_eq!(lab.job_on("a").voters, 0, "new candidates do not vote");
     sleep(secs(2)).await;
@@ -223,7 +223,10 @@ async fn two_leaders_are_reported() {
     lab.network.partition(&["a"], &["b"]);
     let a = node("a", lab.network.host("a")).start().await.expect("start the node");
     let b = node("b", lab.network.host("b")).start().await.expect("start the node");
-    let _leaders = [a.lead("job", 1).await, b.lead("job", 1).await];
+    let _leaders = [
+        a.lead("job", Quorum::allow_split_brain()).await,
+        b.lead("job", Quorum::allow_split_brain()).await,
+    ];
     lab.network.heal();
     let two = JobProblem::TwoLeaders(a.name().clone(), b.name().clone());
     lab.wait_until("they are reported", || a.jobs()[0].problems.contains(&two)).await;
@@ -233,12 +236,12 @@ async fn two_leaders_are_reported() {
 async fn non_candidates_neither_vote_nor_receive_extra_traffic() {
     let mut lab = Lab::new(1);
     let bystander = node("e", lab.network.host("e")).start().await.expect("start the node");
-    lab.start("a", &Spec::candidate(3)).await;
+    lab.start("a", &Spec::candidate(Quorum::majority_of(3))).await;
     sleep(secs(30)).await;
     assert_eq!(bystander.members().len(), 2);
     assert_eq!(lab.leader(), None, "one of three candidates is no majority");
 
-    lab.start("b", &Spec::candidate(3)).await;
+    lab.start("b", &Spec::candidate(Quorum::majority_of(3))).await;
     sleep(secs(30)).await;
     let with_election = datagrams_in(secs(60), &bystander).await;
     assert!(lab.leader().is_some());

@@ -14,7 +14,7 @@ const SHORT: Duration = millis(2_500);
 const LONG: Duration = secs(20);
 
 fn spec(lease: Duration) -> Spec {
-    Spec { job: Some(JobApi::Candidacy), ..Spec::instance(Quorum::new(3).lease(lease)) }
+    Spec { job: Some(JobApi::Candidacy), ..Spec::instance(Quorum::majority_of(3).lease(lease)) }
 }
 
 async fn settled(seed: u64, lease: Duration) -> Lab {

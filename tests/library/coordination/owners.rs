@@ -10,7 +10,7 @@ use super::lab::{End, Lab, Spec, expect_at_most, for_seeds, renewal_phase};
 use super::requests::KEYS;
 use crate::{HOSTS, node};
 
-async fn settled(seed: u64, count: usize, quorum: impl Into<Quorum>) -> Lab {
+async fn settled(seed: u64, count: usize, quorum: Quorum) -> Lab {
     let lab = Lab::of(seed, count, &Spec::instance(quorum)).await;
     lab.wait_for_owners().await;
     sleep(secs(2) + renewal_phase(seed)).await;
@@ -19,9 +19,9 @@ async fn settled(seed: u64, count: usize, quorum: impl Into<Quorum>) -> Lab {
 
 #[tokio::test(start_paused = true)]
 async fn instances_and_clients_agree_on_key_owners() {
-    let mut lab = settled(1, 2, 3).await;
+    let mut lab = settled(1, 2, Quorum::majority_of(3)).await;
     let service = Some(Service::new("carts", 80).with_id("carts-c"));
-    lab.start("c", &Spec { service, ..Spec::instance(3) }).await;
+    lab.start("c", &Spec { service, ..Spec::instance(Quorum::majority_of(3)) }).await;
     sleep(secs(5)).await;
     let instances = lab.processes["a"].cluster.running_instances("carts");
     for key in 0..KEYS {
@@ -44,7 +44,7 @@ fn keys_move_in_time() {
     ];
     for (how, limit) in limits {
         let gaps = for_seeds(1, async |seed| {
-            let mut lab = settled(seed, 3, 3).await;
+            let mut lab = settled(seed, 3, Quorum::majority_of(3)).await;
             let start = Instant::now();
             lab.end(lab.owners_of(0)[0], how).await;
             lab.wait_for_owners().await;
@@ -57,13 +57,17 @@ fn keys_move_in_time() {
 #[test]
 fn rollout_leaves_no_key_without_an_owner_for_over_200_ms() {
     let gaps = for_seeds(1, async |seed| {
-        let mut lab = settled(seed, 5, 5).await;
+        let mut lab = settled(seed, 5, Quorum::majority_of(5)).await;
         let longest_gap = lab.watch_gaps();
         for host in HOSTS {
             lab.end(host, End::Graceful).await;
             // Every other rollout gives the new processes new names.
             let name = if seed.is_multiple_of(2) { "new" } else { "web" };
-            lab.start(host, &Spec { name: name.to_owned(), ..Spec::instance(5) }).await;
+            lab.start(
+                host,
+                &Spec { name: name.to_owned(), ..Spec::instance(Quorum::majority_of(5)) },
+            )
+            .await;
             let started = Instant::now();
             lab.wait_for_majority(host).await;
             assert!(started.elapsed() < secs(4), "the rollout is slow");
@@ -76,10 +80,10 @@ fn rollout_leaves_no_key_without_an_owner_for_over_200_ms() {
 #[tokio::test(start_paused = true)]
 async fn instance_in_any_status_has_a_majority_only_once_it_can_vote() {
     for status in [ServiceStatus::Starting, ServiceStatus::Running] {
-        let mut lab = settled(1, 2, 3).await;
+        let mut lab = settled(1, 2, Quorum::majority_of(3)).await;
         let started = Instant::now();
         let service = Some(Service::new("carts", 80).with_status(status));
-        lab.start("c", &Spec { service, ..Spec::instance(3) }).await;
+        lab.start("c", &Spec { service, ..Spec::instance(Quorum::majority_of(3)) }).await;
         let owners = lab.owners_on("c");
         while !owners.has_majority() {
             timeout(secs(3), owners.changed()).await.expect("a change").expect("the node runs");
@@ -91,7 +95,7 @@ async fn instance_in_any_status_has_a_majority_only_once_it_can_vote() {
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: a long simulation"]
 async fn drain_hands_keys_over_at_once_even_with_a_long_lease() {
-    let lab = settled(1, 3, Quorum::new(3).lease(secs(60))).await;
+    let lab = settled(1, 3, Quorum::majority_of(3).lease(secs(60))).await;
     let drained = lab.owners_on(lab.owners_of(0)[0]);
     drained.registration().drain().await.expect("drain the service");
     assert!(!drained.owns([0]));
@@ -101,9 +105,9 @@ async fn drain_hands_keys_over_at_once_even_with_a_long_lease() {
 
 #[tokio::test(start_paused = true)]
 async fn new_instance_interrupts_only_its_own_keys() {
-    let mut lab = settled(1, 2, 3).await;
+    let mut lab = settled(1, 2, Quorum::majority_of(3)).await;
     let before: Vec<_> = (0..KEYS).map(|key| lab.owners_of(key)).collect();
-    lab.start("c", &Spec::instance(3)).await;
+    lab.start("c", &Spec::instance(Quorum::majority_of(3))).await;
     let mut interrupted = Vec::new();
     for _ in 0..350 {
         sleep(millis(10)).await;
@@ -117,9 +121,9 @@ async fn new_instance_interrupts_only_its_own_keys() {
 #[tokio::test(start_paused = true)]
 async fn instance_that_becomes_running_waits_for_its_keys() {
     for is_cut_off in [false, true] {
-        let mut lab = settled(1, 2, 3).await;
+        let mut lab = settled(1, 2, Quorum::majority_of(3)).await;
         let service = Some(Service::new("carts", 80).with_status(ServiceStatus::Starting));
-        lab.start("c", &Spec { service, ..Spec::instance(3) }).await;
+        lab.start("c", &Spec { service, ..Spec::instance(Quorum::majority_of(3)) }).await;
         sleep(secs(10)).await;
         let owns_keys = || (0..KEYS).any(|key| lab.owners_of(key) == ["c"]);
         assert!(!owns_keys());
@@ -135,10 +139,10 @@ async fn instance_that_becomes_running_waits_for_its_keys() {
 
 #[tokio::test(start_paused = true)]
 async fn replacing_a_dead_instance_interrupts_no_other_keys() {
-    let mut lab = settled(1, 3, 3).await;
+    let mut lab = settled(1, 3, Quorum::majority_of(3)).await;
     let before: Vec<_> = (0..KEYS).map(|key| lab.owners_of(key)).collect();
     lab.end("c", End::PowerOff).await;
-    lab.start("d", &Spec::instance(3)).await;
+    lab.start("d", &Spec::instance(Quorum::majority_of(3))).await;
     let mut interrupted = Vec::new();
     for _ in 0..100 {
         sleep(millis(100)).await;
@@ -151,7 +155,7 @@ async fn replacing_a_dead_instance_interrupts_no_other_keys() {
 
 #[tokio::test(start_paused = true)]
 async fn instance_that_cannot_receive_gives_its_keys_up() {
-    let lab = settled(1, 3, 3).await;
+    let lab = settled(1, 3, Quorum::majority_of(3)).await;
     let deaf = lab.owners_of(0)[0];
     lab.network.partition_oneway(&lab.others(deaf), &[deaf]);
     sleep(secs(2)).await;
@@ -161,7 +165,7 @@ async fn instance_that_cannot_receive_gives_its_keys_up() {
 
 #[tokio::test(start_paused = true)]
 async fn packet_loss_does_not_move_keys() {
-    let lab = settled(1, 3, 3).await;
+    let lab = settled(1, 3, Quorum::majority_of(3)).await;
     let owner = lab.owners_of(0);
     lab.network.loss(0.3);
     for _ in 0..600 {
@@ -180,7 +184,12 @@ async fn many_instances_divide_the_keys_under_packet_loss() {
     for host in 'a'..='n' {
         let host = host.to_string();
         let cluster = node(&host, network.host(&host)).start().await.expect("start the node");
-        all.push(cluster.own_keys(Service::new("carts", 80), 15).await.expect("valid arguments"));
+        all.push(
+            cluster
+                .own_keys(Service::new("carts", 80), Quorum::majority_of(15))
+                .await
+                .expect("valid arguments"),
+        );
     }
     let owner_count = |key: u8| all.iter().filter(|owners| owners.owns([key])).count();
     for _ in 0..100 {
@@ -192,7 +201,7 @@ async fn many_instances_divide_the_keys_under_packet_loss() {
 
 #[tokio::test(start_paused = true)]
 async fn keys_that_leave_and_return_between_two_calls_are_a_change() {
-    let lab = settled(1, 3, 3).await;
+    let lab = settled(1, 3, Quorum::majority_of(3)).await;
     let key = (0..KEYS).find(|key| lab.owners_of(*key) == ["a"]).expect("each host owns keys");
     let owners = Owners::clone(&lab.owners_on("a"));
     owners.changed().await.expect("the first call returns");
@@ -213,12 +222,15 @@ async fn keys_that_leave_and_return_between_two_calls_are_a_change() {
 async fn each_owner_sends_about_700_bytes_a_second_to_each_other() {
     let network = Network::new(1);
     let first = node("a", network.host("a")).start().await.expect("start the node");
-    let mut all = vec![first.own_keys(Service::new("carts", 80), MAX_OWNERS).await];
+    let mut all =
+        vec![first.own_keys(Service::new("carts", 80), Quorum::majority_of(MAX_OWNERS)).await];
     for number in 1..MAX_OWNERS {
         // The seeds are the hosts `a` and `b`.
         let host = if number == 1 { "b".to_owned() } else { format!("h{number}") };
         let cluster = node(&host, network.host(&host)).start().await.expect("start the node");
-        all.push(cluster.own_keys(Service::new("carts", 80), MAX_OWNERS).await);
+        all.push(
+            cluster.own_keys(Service::new("carts", 80), Quorum::majority_of(MAX_OWNERS)).await,
+        );
     }
     sleep(secs(6)).await;
     assert!(all.iter().all(|owners| owners.as_ref().is_ok_and(Owners::has_majority)));

@@ -79,7 +79,7 @@ impl Run {
                     Some(RequestTime::Longest),
                     Some(RequestTime::Longest),
                 ]),
-                ..Spec::instance(Quorum::new(self.hosts.len()).lease(self.next_lease(host)))
+                ..Spec::instance(Quorum::majority_of(self.hosts.len()).lease(self.next_lease(host)))
             };
             self.lab.start(host, &spec).await;
         }
@@ -183,7 +183,7 @@ fn random_faults_never_cause_two_leaders_or_owners() {
 #[test]
 fn partition_that_heals_into_a_bridge_gives_one_leader() {
     for_seeds(2, async |seed| {
-        let lab = Lab::with_leader(seed, 3, 3).await;
+        let lab = Lab::with_leader(seed, 3, Quorum::majority_of(3)).await;
         lab.network.partition(&["a"], &["b", "c"]);
         lab.network.partition(&["b"], &["c"]);
         sleep(secs(12)).await;
@@ -200,7 +200,12 @@ fn partition_that_heals_into_a_bridge_gives_one_leader() {
 #[ignore = "slow: a long simulation"]
 fn slow_bridge_gives_one_leader_and_one_owner() {
     for_seeds(1, async |seed| {
-        let lab = Lab::of(seed, 3, &Spec { job: Some(JobApi::Lead), ..Spec::instance(3) }).await;
+        let lab = Lab::of(
+            seed,
+            3,
+            &Spec { job: Some(JobApi::Lead), ..Spec::instance(Quorum::majority_of(3)) },
+        )
+        .await;
         sleep(secs(5)).await;
         for _ in 0..3 {
             lab.network.partition(&["c"], &["a", "b"]);

@@ -162,17 +162,20 @@ fn each_side_of_a_partition_leads_until_8_s_after_they_merge() {
 
 #[tokio::test(start_paused = true)]
 async fn lone_strict_candidate_names_the_mode() {
-    let lab = Lab::of(1, 1, &Spec::candidate(3)).await;
+    let lab = Lab::of(1, 1, &Spec::candidate(Quorum::majority_of(3))).await;
     timeout(secs(10), lab.wait_for_leader()).await.expect_err("one of three is no majority");
     assert!(lab.job_on("a").problems[0].to_string().contains("allow_split_brain"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn mixed_modes_are_reported() {
-    let mut lab = Lab::with_leader(1, 2, 3).await;
+    let mut lab = Lab::with_leader(1, 2, Quorum::majority_of(3)).await;
     lab.start("c", &Spec::candidate(QUORUM)).await;
     sleep(secs(10)).await;
     let problems = lab.job_on("a").problems;
-    assert!(matches!(problems[..], [JobProblem::Quorum(QuorumConflict::BoundsDiffer { .. })]));
+    assert!(matches!(
+        problems[..],
+        [JobProblem::Quorum(QuorumConflict::ModesDiffer { bound: 3, .. })]
+    ));
     assert!(problems[0].to_string().contains("split brain"));
 }

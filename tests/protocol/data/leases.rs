@@ -2,8 +2,8 @@
 //! processes, duplicated datagrams and latency jitter.
 
 use chisme_proto::{
-    CandidacyCommand, CandidacyId, ClaimId, Command, Goal, Grant, Instant, LeaseTime, Right,
-    Service, Term,
+    CandidacyCommand, CandidacyId, ClaimId, Command, Goal, Grant, Instant, LeaseTime, QuorumMode,
+    Right, Service, Term,
 };
 use chisme_sim::{SimCluster, few_seeds, millis, secs};
 
@@ -51,7 +51,11 @@ fn all_grants(cluster: &SimCluster) -> Vec<(Instant, Term, Instant)> {
 fn replace_frozen_leaders(cluster: &mut SimCluster) {
     for label in NODES {
         let goal = Goal::Lead("job".to_owned());
-        let begin = CandidacyCommand::Begin { goal, bound: 3, lease: LeaseTime::DEFAULT };
+        let begin = CandidacyCommand::Begin {
+            goal,
+            mode: QuorumMode::MajorityOf(3),
+            lease: LeaseTime::DEFAULT,
+        };
         cluster.command(label, Command::Candidacy(ID, begin));
     }
     for _ in 0..3 {
@@ -116,7 +120,11 @@ fn term_from_a_clock_that_is_years_ahead_is_refused() {
 /// Enters all nodes in the election, and returns the first term as soon as it begins.
 fn elect(cluster: &mut SimCluster, lease: LeaseTime) -> Term {
     for label in NODES {
-        let begin = CandidacyCommand::Begin { goal: Goal::Lead("job".to_owned()), bound: 3, lease };
+        let begin = CandidacyCommand::Begin {
+            goal: Goal::Lead("job".to_owned()),
+            mode: QuorumMode::MajorityOf(3),
+            lease,
+        };
         cluster.command(label, Command::Candidacy(ID, begin));
     }
     let since = cluster.now();
@@ -179,7 +187,11 @@ fn key_owners_know_all_claims_despite_freezes() {
         for (hash_seed, label) in (0..).zip(NODES) {
             let goal =
                 Goal::OwnKeys { service: "carts".into(), instance: "carts".into(), hash_seed };
-            let begin = CandidacyCommand::Begin { goal, bound: 3, lease: LeaseTime::DEFAULT };
+            let begin = CandidacyCommand::Begin {
+                goal,
+                mode: QuorumMode::MajorityOf(3),
+                lease: LeaseTime::DEFAULT,
+            };
             cluster.command(label, Command::Candidacy(ID, begin));
         }
         for frozen in [None, Some("n0"), Some("n1"), None] {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use chisme::Quorum;
+use chisme_proto::LeaseTime;
 use serde::{Deserialize, Serialize};
 
 /// The value of the `Upgrade` header that turns a connection into a candidacy.
@@ -53,10 +55,15 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct CandidacyRequest {
-    /// The maximum number of simultaneous candidates, from 1 to 256. A leader needs more than half
-    /// this many votes. The value 1 allows any number of candidates, and split brain: a leader then
-    /// needs a majority of the candidates that are up.
-    pub(crate) max_candidates: usize,
+    /// The maximum number of simultaneous candidates, from 2 to 256. A leader needs more than half
+    /// this many votes. Give either this or `allow_split_brain`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(crate) max_candidates: Option<usize>,
+    /// Allows any number of candidates, even a single one. A leader then needs a majority of the
+    /// candidates that are up, so each side of a network partition has its own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) allow_split_brain: bool,
     /// The lease time of the job, from 1s to 60s. Default: 2500ms.
     #[serde(
         default,
@@ -77,6 +84,21 @@ pub(crate) struct CandidacyRequest {
     )]
     #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]
     pub(crate) start_timeout: Option<Duration>,
+}
+
+impl CandidacyRequest {
+    /// Returns the requested quorum.
+    ///
+    /// # Errors
+    /// Fails unless the request chooses exactly one of the two modes.
+    pub(crate) fn quorum(&self) -> Result<Quorum, &'static str> {
+        let quorum = match (self.max_candidates, self.allow_split_brain) {
+            (Some(bound), false) => Quorum::majority_of(bound),
+            (None, true) => Quorum::allow_split_brain(),
+            _ => return Err("a candidacy needs either max_candidates or allow_split_brain"),
+        };
+        Ok(quorum.lease(self.lease.unwrap_or(LeaseTime::DEFAULT.length())))
+    }
 }
 
 /// A line that a candidate sends on its connection.

@@ -117,11 +117,11 @@ impl Node {
 /// Leader election and key ownership.
 impl Node {
     pub(super) fn handle_candidacy_command(&mut self, id: CandidacyId, command: CandidacyCommand) {
-        let CandidacyCommand::Begin { goal, bound, lease } = command else {
+        let CandidacyCommand::Begin { goal, mode, lease } = command else {
             return self.run(|components, cx| components.leases.handle_command(id, &command, cx));
         };
         let result = if self.phase == Phase::Running {
-            self.run(|components, cx| components.leases.begin(id, goal, bound, lease, cx))
+            self.run(|components, cx| components.leases.begin(id, goal, mode, lease, cx))
         } else {
             Err(CandidacyError::Leaving)
         };

@@ -10,10 +10,6 @@ pub const MAX_CANDIDATES: usize = 256;
 /// others, so the service's traffic grows with the square of their number.
 pub const MAX_OWNERS: usize = 64;
 
-/// The bound that allows any number of participants. A holder then needs a majority of those that
-/// are up, so each side of a partition has its own.
-pub const ALLOW_SPLIT_BRAIN: usize = 1;
-
 /// The maximum number of jobs and sharded services in which one node takes part.
 pub const MAX_CANDIDACIES: usize = 64;
 
@@ -47,6 +43,26 @@ impl fmt::Display for Subject {
         match self {
             Self::Job(name) => write!(f, "the job {name}"),
             Self::Keys(name) => write!(f, "the keys of {name}"),
+        }
+    }
+}
+
+/// Of how many participants a holder needs a majority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QuorumMode {
+    /// Of this bound on the participants that run at once: from 2 to [`MAX_CANDIDATES`] for a job,
+    /// and to [`MAX_OWNERS`] for keys.
+    MajorityOf(usize),
+    /// Of the participants that are up, so each side of a partition has its own holder.
+    AllowSplitBrain,
+}
+
+impl QuorumMode {
+    /// Returns the bound, unless any number of participants may run.
+    const fn bound(self) -> Option<usize> {
+        match self {
+            Self::MajorityOf(bound) => Some(bound),
+            Self::AllowSplitBrain => None,
         }
     }
 }
@@ -149,8 +165,8 @@ impl fmt::Display for Term {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Participant {
-    /// The maximum number of participants, as this member was configured.
-    pub bound: u16,
+    /// The mode that this member was configured with.
+    pub mode: QuorumMode,
     /// The lease that this member was configured with.
     pub lease: LeaseTime,
     /// Whether this member votes. A new participant first waits for one lease.
@@ -161,19 +177,19 @@ pub struct Participant {
 
 impl Participant {
     pub(crate) fn is_valid(&self) -> bool {
-        (1..=MAX_CANDIDATES).contains(&self.bound.into())
+        self.mode.bound().is_none_or(|bound| (2..=MAX_CANDIDATES).contains(&bound))
             && self.lease.is_valid()
             && self.term <= Some(Term::MAX)
     }
 
     pub(crate) const fn allows_split_brain(&self) -> bool {
-        self.bound as usize == ALLOW_SPLIT_BRAIN
+        matches!(self.mode, QuorumMode::AllowSplitBrain)
     }
 
     /// Returns how many votes a holder needs. Participants beyond the largest bound count while
     /// they are up.
     pub fn majority(all: &[Self]) -> usize {
-        let largest_bound = all.iter().map(|one| usize::from(one.bound)).max().unwrap_or(0);
+        let largest_bound = all.iter().filter_map(|one| one.mode.bound()).max().unwrap_or(0);
         largest_bound.max(all.len()) / 2 + 1
     }
 
@@ -185,13 +201,18 @@ impl Participant {
         if running < majority {
             conflicts.push(QuorumConflict::TooFew { running, majority });
         }
-        let smallest = all.iter().map(|one| usize::from(one.bound)).min().unwrap_or(0);
-        let largest = all.iter().map(|one| usize::from(one.bound)).max().unwrap_or(0);
-        if running > largest && largest != ALLOW_SPLIT_BRAIN {
-            conflicts.push(QuorumConflict::Exceeded { running, bound: largest });
-        }
-        if smallest < largest {
-            conflicts.push(QuorumConflict::BoundsDiffer { smallest, largest });
+        let smallest = all.iter().filter_map(|one| one.mode.bound()).min();
+        let largest = all.iter().filter_map(|one| one.mode.bound()).max();
+        if let Some((smallest, largest)) = smallest.zip(largest) {
+            if running > largest {
+                conflicts.push(QuorumConflict::Exceeded { running, bound: largest });
+            }
+            if smallest < largest {
+                conflicts.push(QuorumConflict::BoundsDiffer { smallest, largest });
+            }
+            if all.iter().any(Self::allows_split_brain) {
+                conflicts.push(QuorumConflict::ModesDiffer { bound: largest });
+            }
         }
         let shortest = all.iter().map(|one| one.lease.length()).min().unwrap_or_default();
         let longest = all.iter().map(|one| one.lease.length()).max().unwrap_or_default();
@@ -233,8 +254,7 @@ pub enum QuorumConflict {
     },
     /// The participants were started with different bounds.
     #[error(
-        "the replicas disagree about their maximum number, with values from {smallest} to {largest}{}: give all of them the same maximum",
-        hint_if_modes_differ(*.smallest)
+        "the replicas disagree about their maximum number, with values from {smallest} to {largest}: give all of them the same maximum"
     )]
     #[non_exhaustive]
     BoundsDiffer {
@@ -242,6 +262,16 @@ pub enum QuorumConflict {
         smallest: usize,
         /// The largest bound.
         largest: usize,
+    },
+    /// Some participants allow split brain, and others do not. Those that see each other use the
+    /// largest bound.
+    #[error(
+        "the replicas disagree about their mode: some allow split brain, and others need a majority of {bound}; use the same mode on all of them"
+    )]
+    #[non_exhaustive]
+    ModesDiffer {
+        /// The largest bound configured on any participant.
+        bound: usize,
     },
     /// The participants were started with different leases.
     #[error(
@@ -262,10 +292,6 @@ const fn hint_if_alone(running: usize) -> &'static str {
     }
     ". If this service is meant to run with a single replica, and it does no harm that each side \
      of a network partition does the work, use --allow-split-brain or Quorum::allow_split_brain"
-}
-
-const fn hint_if_modes_differ(smallest: usize) -> &'static str {
-    if smallest == ALLOW_SPLIT_BRAIN { ", where 1 means that split brain is allowed" } else { "" }
 }
 
 /// The claim of a running instance to its share of the keys.

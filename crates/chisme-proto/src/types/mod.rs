@@ -35,8 +35,8 @@ pub use identity::{Identity, Session, VersionRange};
 pub use ids::RequestId;
 pub(crate) use ids::{Id, Index, ProbeToken, ShortId};
 pub use lease::{
-    ALLOW_SPLIT_BRAIN, Claim, ClaimId, LeaseTime, MAX_CANDIDACIES, MAX_CANDIDATES, MAX_OWNERS,
-    Participant, QuorumConflict, Subject, Term,
+    Claim, ClaimId, LeaseTime, MAX_CANDIDACIES, MAX_CANDIDATES, MAX_OWNERS, Participant,
+    QuorumConflict, QuorumMode, Subject, Term,
 };
 pub use location::{Location, NodeAddresses};
 pub use message::{MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message, PublishError, Received};

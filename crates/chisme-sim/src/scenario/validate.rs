@@ -236,7 +236,7 @@ fn tuning(tuning: &Tuning, scenario: &Scenario, config: &mut Config) -> Checked 
         return wrong("max_members", problem);
     }
     within("record_bytes", tuning.record_bytes.unwrap_or(0), 0..=MAX_RECORD_BYTES)?;
-    within("max_candidates", tuning.max_candidates.unwrap_or(1), 1..=MAX_CANDIDATES)?;
+    within("max_candidates", tuning.max_candidates.unwrap_or(2), 2..=MAX_CANDIDATES)?;
     if let Some(lease) = tuning.lease.filter(|lease| LeaseTime::new(*lease).is_none()) {
         return wrong("lease", format!("is {lease:?}; expected 1s to 60s"));
     }

@@ -1,7 +1,9 @@
 //! Simulates an application that runs leader election on each machine with `max_candidates` set,
 //! and checks that there is at most one leader at a time.
 
-use chisme_proto::{CandidacyCommand, CandidacyId, Command, Goal, Grant, Input, Instant, Right};
+use chisme_proto::{
+    CandidacyCommand, CandidacyId, Command, Goal, Grant, Input, Instant, QuorumMode, Right,
+};
 
 use super::World;
 use super::event::Scheduled;
@@ -17,7 +19,8 @@ impl World {
         let Some(bound) = host.setup.max_candidates else { return };
         let run = host.run;
         let goal = Goal::Lead("scenario".to_owned());
-        let begin = CandidacyCommand::Begin { goal, bound, lease: host.setup.lease };
+        let mode = QuorumMode::MajorityOf(bound);
+        let begin = CandidacyCommand::Begin { goal, mode, lease: host.setup.lease };
         self.feed_candidacy(index, begin);
         self.ask_for_votes(index, run);
     }

@@ -22,16 +22,15 @@ const UNCLAIMED_TERM_TIMEOUT: Duration = Duration::from_secs(2);
 impl Cluster {
     /// Makes this node a candidate for a job and waits until it is the leader.
     ///
-    /// `quorum` is the maximum number of candidates that can run at once, including extra ones
-    /// during a rollout, or a [`Quorum`] that also sets the lease time. The leader needs votes from
-    /// a majority of that number. Members that are not candidates do not vote. If the service may
-    /// run with a single replica, see [`Quorum::allow_split_brain`].
+    /// With [`Quorum::majority_of`], the leader needs votes from a majority of the candidates that
+    /// can run at once, including extra ones during a rollout. Members that are not candidates do
+    /// not vote. If the service may run with a single replica, see [`Quorum::allow_split_brain`].
     ///
     /// ```no_run
     /// # async fn send_invoices(_: chisme::Term) {}
     /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::Error> {
     /// loop {
-    ///     let leader = cluster.lead("invoices", 3).await?;
+    ///     let leader = cluster.lead("invoices", chisme::Quorum::majority_of(3)).await?;
     ///     tokio::select! {
     ///         biased;
     ///         () = leader.lost() => {}
@@ -51,7 +50,7 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`candidacy`](Self::candidacy).
-    pub async fn lead(&self, job: &str, quorum: impl Into<Quorum>) -> Result<Leader, Error> {
+    pub async fn lead(&self, job: &str, quorum: Quorum) -> Result<Leader, Error> {
         Ok(self.candidacy(job, quorum).await?.elected().await?)
     }
 
@@ -60,7 +59,7 @@ impl Cluster {
     /// ```no_run
     /// # async fn next_request() {}
     /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::Error> {
-    /// let candidacy = cluster.candidacy("invoices", 3).await?;
+    /// let candidacy = cluster.candidacy("invoices", chisme::Quorum::majority_of(3)).await?;
     /// let leader = loop {
     ///     tokio::select! {
     ///         leader = candidacy.elected() => break leader?,
@@ -78,13 +77,9 @@ impl Cluster {
     /// # Errors
     /// [`Error`] if `job` is not a valid service name, if the bound or the lease is out
     /// of range, if this node is already a candidate for the job, or if the node stops.
-    pub async fn candidacy(
-        &self,
-        job: &str,
-        quorum: impl Into<Quorum>,
-    ) -> Result<Candidacy, Error> {
+    pub async fn candidacy(&self, job: &str, quorum: Quorum) -> Result<Candidacy, Error> {
         let goal = Goal::Lead(job.to_owned());
-        let participation = Participation::begin(self, goal, quorum.into(), Work::Job).await?;
+        let participation = Participation::begin(self, goal, quorum, Work::Job).await?;
         let state = Arc::default();
         let grants = participation.grants.clone();
         let mut task = JoinSet::new();

@@ -62,7 +62,7 @@ impl Participation {
         let participation = Self { cluster: cluster.clone(), id, lease, on_drop, grants };
         let subject = goal.subject();
         let (answer, result) = oneshot::channel();
-        let command = CandidacyCommand::Begin { goal, bound: quorum.bound, lease };
+        let command = CandidacyCommand::Begin { goal, mode: quorum.mode, lease };
         room.send(Request::BeginCandidacy {
             id,
             command,

@@ -2,27 +2,28 @@
 
 use std::time::Duration;
 
-use chisme_proto::{ALLOW_SPLIT_BRAIN, LeaseTime};
+use chisme_proto::{LeaseTime, QuorumMode};
 
 use crate::Error;
 
-/// The size of an election and its lease time. Give all participants the same values.
-///
-/// A plain number converts to a `Quorum` with the default lease:
+/// How many votes a leader or key owner needs, and how long they last. Give all participants the
+/// same values.
 ///
 /// ```no_run
 /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::Error> {
 /// use std::time::Duration;
 ///
-/// let invoices = cluster.lead("invoices", 3).await?;
-/// let patient = chisme::Quorum::new(3).lease(Duration::from_secs(30));
+/// use chisme::Quorum;
+///
+/// let invoices = cluster.lead("invoices", Quorum::majority_of(3)).await?;
+/// let patient = Quorum::majority_of(3).lease(Duration::from_secs(30));
 /// let reindex = cluster.lead("reindex", patient).await?;
 /// # Ok(())
 /// # }
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quorum {
-    pub(super) bound: usize,
+    pub(super) mode: QuorumMode,
     pub(super) lease: Duration,
 }
 
@@ -30,12 +31,15 @@ impl Quorum {
     /// Creates the settings for at most `bound` participants that run at once, including extra
     /// ones during a rollout.
     ///
-    /// A holder needs votes from a majority of that number: 2 of 3, or 3 of 4 or 5. The bound is
-    /// from 1 to [`MAX_CANDIDATES`](crate::MAX_CANDIDATES) for a job, and to
-    /// [`MAX_OWNERS`](crate::MAX_OWNERS) for keys. A bound of 1 is the same as
-    /// [`allow_split_brain`](Self::allow_split_brain).
-    pub const fn new(bound: usize) -> Self {
-        Self { bound, lease: LeaseTime::DEFAULT.length() }
+    /// A holder needs votes from a majority of that number: 2 of 3, or 3 of 4 or 5. So only one side
+    /// of a network partition can have a holder.
+    ///
+    /// The bound is from 2 to [`MAX_CANDIDATES`](crate::MAX_CANDIDATES) for a job, and to
+    /// [`MAX_OWNERS`](crate::MAX_OWNERS) for keys. The call that takes the quorum refuses other
+    /// values. That includes 1, because each participant would be a majority by itself. For a
+    /// service with a single replica, see [`allow_split_brain`](Self::allow_split_brain).
+    pub const fn majority_of(bound: usize) -> Self {
+        Self { mode: QuorumMode::MajorityOf(bound), lease: LeaseTime::DEFAULT.length() }
     }
 
     /// Creates the settings for any number of participants, including a single one, at the price
@@ -59,7 +63,7 @@ impl Quorum {
     /// - If the leader of a pair freezes, the other replica takes over only when the leader is
     ///   reported down.
     pub const fn allow_split_brain() -> Self {
-        Self::new(ALLOW_SPLIT_BRAIN)
+        Self { mode: QuorumMode::AllowSplitBrain, lease: LeaseTime::DEFAULT.length() }
     }
 
     /// Sets the lease time, from 1 s to 60 s. Default: 2.5 s.
@@ -80,11 +84,5 @@ impl Quorum {
         LeaseTime::new(self.lease).ok_or_else(|| {
             Error::invalid(format!("invalid lease {:?}: expected 1s to 60s", self.lease))
         })
-    }
-}
-
-impl From<usize> for Quorum {
-    fn from(bound: usize) -> Self {
-        Self::new(bound)
     }
 }

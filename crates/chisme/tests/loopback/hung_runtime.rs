@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::{TIMEOUT, join, node, started};
 
 const LEASE: Duration = Duration::from_secs(1);
-const QUORUM: Quorum = Quorum::new(3).lease(LEASE);
+const QUORUM: Quorum = Quorum::majority_of(3).lease(LEASE);
 
 struct Server {
     cluster: Cluster,
@@ -302,11 +302,11 @@ fn leader_keeps_its_term_behind_a_backlog_of_tasks() {
 async fn leader_learns_of_its_loss_before_its_backlog_is_done() {
     let witness = started("witness@h").await;
     let server = Server::beside(&witness).await;
-    let vote = witness.candidacy("job", 3).await.expect("a valid job");
+    let vote = witness.candidacy("job", Quorum::majority_of(3)).await.expect("a valid job");
     let cluster = server.cluster.clone();
     let is_done = Arc::<AtomicBool>::default();
     let job = server.runtime().spawn(async move {
-        let leader = cluster.lead("job", 3).await.expect("the node runs");
+        let leader = cluster.lead("job", Quorum::majority_of(3)).await.expect("the node runs");
         spawn_backlog(&is_done);
         drop(vote);
         leader.lost().await;
@@ -338,7 +338,9 @@ async fn leadership_fails_over_when_the_runtime_hangs() {
 #[ignore = "slow: waits for leases"]
 async fn other_threads_learn_that_a_frozen_node_has_lost_its_keys() {
     let server = Server::start(node("server@h", "127.0.0.1")).await;
-    let owners = server.cluster.own_keys(Service::new("carts", 80), Quorum::new(1).lease(LEASE));
+    let owners = server
+        .cluster
+        .own_keys(Service::new("carts", 80), Quorum::allow_split_brain().lease(LEASE));
     let owners = owners.await.expect("a valid service");
     until(async || owners.has_majority()).await;
 
@@ -359,7 +361,7 @@ async fn candidacy_that_begins_during_a_freeze_waits_for_a_whole_lease() {
 
     // The call is deferred for 5 s.
     let begun = Instant::now() + Duration::from_secs(5);
-    let candidacy = server.cluster.candidacy("job", Quorum::new(1).lease(LEASE)).await;
+    let candidacy = server.cluster.candidacy("job", Quorum::allow_split_brain().lease(LEASE)).await;
     drop(deadlock);
     let _leader = in_time(candidacy.expect("a valid job").elected()).await;
     assert!(begun.elapsed() >= LEASE);

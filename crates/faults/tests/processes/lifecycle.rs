@@ -5,7 +5,7 @@ use std::future::pending;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use chisme::{Event, Leader};
+use chisme::{Event, Leader, Quorum};
 use chisme_faults::{Fault, Process, replay};
 use chisme_sim::{millis, secs};
 use tokio::time::{Instant, sleep};
@@ -76,7 +76,7 @@ async fn leader(process: Process, log: Log) -> chisme_faults::Result {
     let _buffer = FlushOnDrop(log.clone());
     let shutdown = chisme::shutdown_signal();
     let cluster = join(&process, "web").await?;
-    let leader = cluster.lead("job", 1).await?;
+    let leader = cluster.lead("job", Quorum::allow_split_brain()).await?;
     tokio::select! {
         biased;
         () = leader.lost() => log.push("lost"),
@@ -139,7 +139,8 @@ fn client_can_aim_a_fault_and_sees_the_lease_expire() {
                 let guards = Rc::new(RefCell::new(Vec::new()));
                 let shared = Rc::clone(&guards);
                 sim.service("web", 3, async move |process| {
-                    let leader = join(&process, "web").await?.lead("job", 3).await?;
+                    let leader =
+                        join(&process, "web").await?.lead("job", Quorum::majority_of(3)).await?;
                     shared.borrow_mut().push(leader);
                     pending().await
                 });

@@ -313,7 +313,7 @@ fn faults_outlast_a_long_lease() {
         let terms = Rc::new(Cell::new(0));
         sim.service("web", 3, async move |process| {
             let cluster = join(&process, "web").await?;
-            let leader = cluster.lead("job", Quorum::new(3).lease(secs(30))).await?;
+            let leader = cluster.lead("job", Quorum::majority_of(3).lease(secs(30))).await?;
             let number = terms.replace(terms.get() + 1);
             leader.lost().await;
             assert!(terms.get() == number + 1, "overtaken");

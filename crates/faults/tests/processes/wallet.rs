@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use chisme::{Cluster, Owners, Service};
+use chisme::{Cluster, Owners, Quorum, Service};
 use chisme_faults::net::{TcpListener, TcpStream, ToSocketAddrs};
 use chisme_faults::{Process, Simulation};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -97,7 +97,7 @@ async fn customer(process: Process, account: String) {
 async fn instance(process: Process, bug: Option<Bug>) -> Result<()> {
     let shutdown = chisme::shutdown_signal();
     let cluster = join(&process, "wallet").await?;
-    let owners = cluster.own_keys(Service::new("wallet", 80), 3).await?;
+    let owners = cluster.own_keys(Service::new("wallet", 80), Quorum::majority_of(3)).await?;
     let wallet = Arc::new(Wallet { bug, owners, cache: Mutex::default() });
     let shared = Arc::clone(&wallet);
     let drained = async {
@@ -178,7 +178,7 @@ impl Wallet {
 }
 
 async fn issue_invoices(cluster: &Cluster) -> Result<()> {
-    let candidacy = cluster.candidacy("invoices", 3).await?;
+    let candidacy = cluster.candidacy("invoices", Quorum::majority_of(3)).await?;
     loop {
         let leader = candidacy.elected().await?;
         let term = leader.term();

@@ -10,9 +10,8 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
+use chisme::Cluster;
 use chisme::internal::ProxyCandidacy;
-use chisme::{Cluster, Quorum};
-use chisme_proto::LeaseTime;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -54,8 +53,10 @@ impl Candidacies {
         if *is_leaving.borrow() {
             return lines.write(&Role::Refused { reason: AGENT_IS_LEAVING.to_owned() }).await;
         }
-        let lease = request.lease.unwrap_or(LeaseTime::DEFAULT.length());
-        let quorum = Quorum::new(request.max_candidates).lease(lease);
+        let quorum = match request.quorum() {
+            Ok(quorum) => quorum,
+            Err(reason) => return lines.write(&Role::Refused { reason: reason.to_owned() }).await,
+        };
         // The node keeps this descriptor, so the client sees the connection close only once the
         // node has ended the candidacy.
         let begun = ProxyCandidacy::begin(&self.cluster, job, quorum, move || is_open(&socket));

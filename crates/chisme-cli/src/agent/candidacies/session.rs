@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use chisme::internal::ProxyCandidacy;
 use chisme::{Stopped, Term};
-use chisme_proto::ALLOW_SPLIT_BRAIN;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -106,7 +105,7 @@ impl Session {
             }
             return Role::Witness { reason: why.to_string() };
         }
-        if self.request.max_candidates == ALLOW_SPLIT_BRAIN
+        if self.request.allow_split_brain
             && let Err(why) = self.candidacy.readiness()
         {
             return Role::Witness { reason: format!("the agent is not ready: {why}") };

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use chisme::internal::in_background;
-use chisme_proto::ALLOW_SPLIT_BRAIN;
 use chisme_terminal::UsageError;
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use signal_hook::iterator::SignalsInfo;
@@ -61,13 +60,12 @@ pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitC
     let kind = if args.leader.is_some() { Program::Leader } else { Program::Service };
     let mut runner =
         Runner { args, registration, signals: listen(kind)?, orphans: Orphans::adopt()? };
-    let max_candidates =
-        if args.allow_split_brain { Some(ALLOW_SPLIT_BRAIN) } else { args.max_candidates };
-    let status = match args.leader.as_deref().zip(max_candidates) {
-        Some((job, max_candidates)) => {
+    let status = match &args.leader {
+        Some(job) => {
             let service = spec.as_ref().map(|(id, _)| id.clone());
             let request = CandidacyRequest {
-                max_candidates,
+                max_candidates: args.max_candidates,
+                allow_split_brain: args.allow_split_brain,
                 lease: args.lease,
                 service,
                 start_timeout: args.start_timeout,

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use chisme::MAX_CANDIDATES;
 use clap::Args;
-use clap::builder::RangedU64ValueParser;
 
 use super::services::{CheckArgs, InstanceArgs};
 use super::values;
@@ -20,10 +18,10 @@ pub(crate) struct RunArgs {
     /// fencing token in CHISME_LEADER_TERM.
     #[arg(long, value_name = "JOB", value_parser = values::service_name, requires = "quorum")]
     pub(crate) leader: Option<String>,
-    /// Maximum number of candidates for the job that can run at the same time. A leader needs a
-    /// majority of this number.
+    /// Maximum number of candidates for the job that can run at the same time, from 2 to 256. A
+    /// leader needs a majority of this number.
     #[arg(long, value_name = "N", group = "quorum", requires = "leader")]
-    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=MAX_CANDIDATES as u64))]
+    #[arg(value_parser = values::max_candidates)]
     pub(crate) max_candidates: Option<usize>,
     /// Elect a leader among any number of candidates, even a single one. The price is that each
     /// side of a network partition has its own leader.

@@ -69,6 +69,20 @@ pub(super) fn max_freeze(text: &str) -> Result<Duration, String> {
     parse_duration(text).map_err(|_| "expected a duration, such as 30s".to_owned())
 }
 
+/// Parses `--max-candidates`.
+pub(super) fn max_candidates(text: &str) -> Result<usize, String> {
+    match text.parse() {
+        Ok(1) => {
+            Err("a majority of 1 cannot prevent two leaders, because each candidate is then a \
+                      majority by itself: give the most candidates that can run at once, or use \
+                      --allow-split-brain for a job that may run with a single one"
+                .to_owned())
+        }
+        Ok(bound @ 2..=chisme::MAX_CANDIDATES) => Ok(bound),
+        _ => Err(format!("expected a number from 2 to {}", chisme::MAX_CANDIDATES)),
+    }
+}
+
 /// Parses the lease time of a job.
 pub(super) fn lease(text: &str) -> Result<Duration, String> {
     let lease = parse_duration(text).ok().and_then(chisme_proto::LeaseTime::new);

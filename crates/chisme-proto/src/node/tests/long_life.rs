@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use super::network::setup::{START, millis, secs};
 use super::network::{Firewall, Network};
 use crate::{
-    CandidacyCommand, CandidacyId, Command, Goal, LeaseTime, Node, NodeName, RecordEdit, RequestId,
-    Service, Session,
+    CandidacyCommand, CandidacyId, Command, Goal, LeaseTime, Node, NodeName, QuorumMode,
+    RecordEdit, RequestId, Service, Session,
 };
 
 /// The nodes that stay.
@@ -149,7 +149,11 @@ fn start(net: &mut Network, n: u8, name: &str) {
     net.command(n, Command::EditRecord { request: RequestId(1), edit });
     let keys = Goal::OwnKeys { service: "web".into(), instance: "web".into(), hash_seed: 1 };
     for (id, goal) in [(JOB, Goal::Lead("job".into())), (KEYS, keys)] {
-        let begin = CandidacyCommand::Begin { goal, bound: 5, lease: LeaseTime::DEFAULT };
+        let begin = CandidacyCommand::Begin {
+            goal,
+            mode: QuorumMode::MajorityOf(5),
+            lease: LeaseTime::DEFAULT,
+        };
         net.command(n, Command::Candidacy(id, begin));
     }
 }

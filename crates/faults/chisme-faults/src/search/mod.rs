@@ -45,7 +45,7 @@ const REPLAYS: usize = 5;
 ///         let builder = Cluster::builder(format!("shop@{}", process.name()));
 ///         let cluster = builder.cookie(cookie()).seed("shop").start().await?;
 ///         loop {
-///             cluster.lead("invoices", 3).await?.lost().await;
+///             cluster.lead("invoices", chisme::Quorum::majority_of(3)).await?.lost().await;
 ///         }
 ///     });
 ///     sim.client("monitor", async |process| {

@@ -6,7 +6,7 @@ use std::ffi::CStr;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use chisme::Cluster;
+use chisme::{Cluster, Quorum};
 use chisme_faults::{Fault, Result, cookie, replay};
 use chisme_sim::{micros, millis, secs};
 use rand::TryRng;
@@ -207,7 +207,7 @@ fn nodes_replace_a_frozen_leader() {
                 let builder = Cluster::builder(format!("web@{}", process.name()));
                 let cluster = builder.cookie(cookie()).seed("web").start().await?;
                 loop {
-                    cluster.lead("job", 3).await?.lost().await;
+                    cluster.lead("job", Quorum::majority_of(3)).await?.lost().await;
                 }
             });
             sim.client("operator", async |process| {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use anyhow::Result;
-use chisme::{Cluster, Leader};
+use chisme::{Quorum, Cluster, Leader};
 use chisme_faults::{Search, Simulation, cookie};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -27,7 +27,7 @@ async fn run(host: &str, outbox: &Outbox, bug: Option<Bug>) -> Result<()> {
     let mut shutdown = pin!(chisme::shutdown_signal());
     let cluster =
         Cluster::builder(format!("mail@{host}")).cookie(cookie()).seed("mail").start().await?;
-    let candidacy = cluster.candidacy("mail", 3).await?;
+    let candidacy = cluster.candidacy("mail", Quorum::majority_of(3)).await?;
     loop {
         let leader = tokio::select! {
             leader = candidacy.elected() => leader?,

@@ -1,7 +1,7 @@
 //! Services on sqlx's pool, with and without the bugs of retries and fencing.
 
 use anyhow::Result;
-use chisme::Cluster;
+use chisme::{Cluster, Quorum};
 use chisme_faults::{Process, Search, Simulation, cookie, replay};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{PgPool, query, query_as, query_scalar};
@@ -64,7 +64,7 @@ async fn retry_inserts(insert: &str) -> Result<()> {
 async fn lead(host: &str, write: impl AsyncFn(&PgPool, i64) -> Result<()>) -> Result<()> {
     let cluster =
         Cluster::builder(format!("app@{host}")).cookie(cookie()).seed("app").start().await?;
-    let candidacy = cluster.candidacy("writer", 3).await?;
+    let candidacy = cluster.candidacy("writer", Quorum::majority_of(3)).await?;
     let pool = pool()?;
     loop {
         let leader = candidacy.elected().await?;

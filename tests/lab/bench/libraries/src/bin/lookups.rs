@@ -7,7 +7,7 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use chisme::{Cluster, Cookie, Member, Service, select};
+use chisme::{Quorum, Cluster, Cookie, Member, Service, select};
 
 const NODES: usize = 10;
 const INSTANCES_PER_NODE: usize = 100;
@@ -28,7 +28,7 @@ async fn main() -> anyhow::Result<()> {
             builder = builder.service(service(id));
         }
         let node = builder.start().await?;
-        owners.push(node.own_keys(service(0), NODES).await?);
+        owners.push(node.own_keys(service(0), Quorum::majority_of(NODES)).await?);
         nodes.push(node);
     }
     let (node, own) = (&nodes[0], &owners[0]);
