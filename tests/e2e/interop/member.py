@@ -36,7 +36,7 @@ REDIAL, REDIAL_ACK = 21, 22
 SYNC = 0x40
 S_SENDER, S_BODY, S_DIGEST, S_PADDING = range(1, 5)
 # Variants of a Sync body.
-DIGEST, BUCKETS, PAGE, NEXT, ROWS, QUERY = range(6)
+DIGEST, BUCKETS, PAGE, NEXT, ROWS, QUERY, QUERY_PAGE = range(7)
 # foca message types. A foca packet is the body of a Swim datagram.
 PING, ACK, PING_REQ, INDIRECT_PING, INDIRECT_ACK, FORWARDED_ACK, GOSSIP = range(7)
 # `TO` and `FROM` are the two legs of a relayed message. `RELAYED` lists the datagram kinds that can
@@ -284,7 +284,7 @@ class Reader:
             return variant, self.many(self.row)
         if variant == QUERY:
             return variant, (self.hash(), self.number(16))
-        if variant != PAGE:
+        if variant not in (PAGE, QUERY_PAGE):
             raise ValueError("bad sync")
         return variant, (self.buckets(), self.option(self.hash) or b"", self.hash(), self.byte(), self.many(self.row))
 
@@ -1212,7 +1212,7 @@ class Node:
                 if ours[n * length:][:length] != theirs[n * length:][:length]:
                     buckets[n // 64] |= 1 << n % 64
             self.send_pages(peer, source, buckets, b"")
-        elif variant == PAGE:
+        elif variant in (PAGE, QUERY_PAGE):
             buckets, above, up_to, more, rows = content
             self.apply_rows(peer, rows)
             theirs = {row[0].name: row for row in rows}
@@ -1228,7 +1228,7 @@ class Node:
         else:
             n, buckets = bucket(content[0], 3), [0] * 8
             buckets[n // 64] = 1 << n % 64
-            self.send_rows(peer, source, self.rows(buckets, b"", END))
+            self.send_pages(peer, source, buckets, b"", QUERY_PAGE)
 
     def apply_rows(self, peer, rows):
         for update, version, checkpoint in rows:
@@ -1249,7 +1249,7 @@ class Node:
             return buckets[n // 64] >> n % 64 & 1 and above < m.hash <= up_to
         return sorted(filter(is_asked_for, told), key=lambda m: m.hash)
 
-    def send_pages(self, peer, source, buckets, above):
+    def send_pages(self, peer, source, buckets, above, variant=PAGE):
         """Sends at most 16 pages. If rows remain, the last page tells the peer to send Next."""
         rows = self.rows(buckets, above, END)
         for n in range(16):
@@ -1257,7 +1257,7 @@ class Node:
             end = page[-1].hash if rows else END
             more = bool(rows) and n == 15
             payload = words(buckets) + option(above or None) + end + bytes([more]) + row_list(page)
-            self.send(SYNC, bytes([PAGE]) + payload, peer.session, source)
+            self.send(SYNC, bytes([variant]) + payload, peer.session, source)
             if not rows:
                 break
             above = end

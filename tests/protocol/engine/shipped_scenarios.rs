@@ -47,8 +47,8 @@ const HASHES: [(&str, u64, u64); 6] = [
     ("clock-step-back", 2, 0xd45d_ed6b_5a3d_0f02),
     ("dns-faults", 1, 0xe6a3_ad03_4422_ccbd),
     ("replay-after-restart", 1, 0x37a6_c0bb_253b_bea5),
-    ("split-half-heal", 2, 0xddbd_f4d4_d555_60e0),
-    ("swizzle-clog", 1, 0x8755_44e7_341f_c13c),
+    ("split-half-heal", 2, 0x11a7_3f78_5517_3247),
+    ("swizzle-clog", 1, 0xf323_85b0_e273_0d34),
 ];
 
 /// Returns the paths of the scenario files in the subdirectories of `simulations`, keyed by

@@ -261,7 +261,17 @@ impl AntiEntropy {
                 let request = PageRequest { to: from, addr: peer.from, buckets, longest };
                 self.serve_pages(request, None, cx);
             }
-            SyncBody::Page(page) => self.answer_page(&page, from, peer.from, cx),
+            SyncBody::Page(page) => {
+                let downs = contested(&page.rows, cx);
+                self.track_comparison(&page, from, &downs, cx);
+                self.answer_page(&page, &downs, from, peer.from, cx);
+            }
+            // This page is short and is no part of a comparison, so it must not hide the loss of
+            // long pages.
+            SyncBody::QueryPage(page) => {
+                let downs = contested(&page.rows, cx);
+                self.answer_page(&page, &downs, from, peer.from, cx);
+            }
             SyncBody::Next { buckets, above, longest } => {
                 let request = PageRequest { to: from, addr: peer.from, buckets, longest };
                 self.serve_pages(request, Some(above), cx);

@@ -60,8 +60,7 @@ impl AntiEntropy {
         mut above: Option<NameHash>,
         cx: &mut Context<'_>,
     ) {
-        let PageRequest { to, addr, buckets, longest } = request;
-        let longest = usize::from(longest).clamp(MIN_DATAGRAM, cx.local.mtu);
+        let PageRequest { to, addr, .. } = request;
         // Check the rate limit before doing any work for the request.
         if !self.pages.allow(addr, cx.now) {
             cx.counters.sync_limited += 1;
@@ -71,25 +70,11 @@ impl AntiEntropy {
             return;
         }
         for n in 1..=PAGE_WINDOW {
-            let mut rows = rows(buckets, above, NameHash::MAX, MAX_PAGE_ROWS + 1, cx, |row| {
-                !is_hearsay(row, cx)
-            });
-            let fit =
-                pack(&rows, room_for_rows(&buckets, longest, cx)).next().map_or(0, <[_]>::len);
-            let is_last = fit == rows.len();
-            rows.truncate(fit);
-            let up_to = match rows.last() {
-                Some(row) if !is_last => row.update.hash(),
-                _ => NameHash::MAX,
-            };
-            let sends_another = n < PAGE_WINDOW && !is_last && self.pages.allow(addr, cx.now);
-            let page = SyncPage {
-                buckets,
-                above,
-                up_to,
-                waits_for_request: !is_last && !sends_another,
-                rows,
-            };
+            let mut page = page_after(above, &request, cx);
+            let up_to = page.up_to;
+            let sends_another =
+                n < PAGE_WINDOW && page.waits_for_request && self.pages.allow(addr, cx.now);
+            page.waits_for_request &= !sends_another;
             send_page(to, SyncBody::Page(page), cx);
             if !sends_another {
                 return;
@@ -114,18 +99,15 @@ impl AntiEntropy {
         }
     }
 
-    /// Answers a `Query` with the rows of the smallest bucket that contains its member. Members
-    /// often leave together, so the others in that bucket are worth their few bytes.
+    /// Answers a `Query` with the first page of its bucket, and the members that a user has removed
+    /// from that bucket.
     pub(super) fn answer_query(&mut self, request: PageRequest, cx: &mut Context<'_>) {
-        let PageRequest { to, addr, buckets, longest } = request;
-        if !self.pages.allow(addr, cx.now) {
+        if !self.pages.allow(request.addr, cx.now) {
             cx.counters.sync_limited += 1;
             return;
         }
-        let most = PAGE_WINDOW * MAX_PAGE_ROWS;
-        let mut answer = rows(buckets, None, NameHash::MAX, most, cx, |row| !is_hearsay(row, cx));
-        answer.extend(forgotten(buckets, cx));
-        send_rows(to, &answer, usize::from(longest).clamp(MIN_DATAGRAM, cx.local.mtu), cx);
+        send_rows(request.to, &forgotten(request.buckets, cx), cx);
+        send_page(request.to, SyncBody::QueryPage(page_after(None, &request, cx)), cx);
     }
 
     /// Sends the rows that a peer has lacked or got wrong, if there are any.
@@ -137,21 +119,20 @@ impl AntiEntropy {
         cx: &mut Context<'_>,
     ) {
         if !rows.is_empty() && self.pages.allow(addr, cx.now) {
-            send_rows(to, rows, cx.local.mtu, cx);
+            send_rows(to, rows, cx);
         }
     }
 
-    /// Answers a page after its rows have been applied.
+    /// Answers a page after its rows have been applied. `downs` are its [`contested`] members.
     pub(super) fn answer_page(
         &mut self,
         page: &SyncPage,
+        downs: &[SyncRow],
         from: Id,
         addr: SocketAddr,
         cx: &mut Context<'_>,
     ) {
-        let downs = contested(&page.rows, cx);
-        self.track_comparison(page, from, &downs, cx);
-        self.send_corrections(&downs, from, addr, cx);
+        self.send_corrections(downs, from, addr, cx);
         self.send_corrections(&lacking(page, cx), from, addr, cx);
         if page.waits_for_request {
             let longest = u16::try_from(cx.local.mtu).unwrap_or(u16::MAX);
@@ -162,7 +143,7 @@ impl AntiEntropy {
 
     /// Records that a peer has answered this node's digest with `page`. Reports that the member
     /// list is complete if this is the last page and no earlier page was lost.
-    fn track_comparison(
+    pub(super) fn track_comparison(
         &mut self,
         page: &SyncPage,
         from: Id,
@@ -193,6 +174,23 @@ impl AntiEntropy {
             }
         }
     }
+}
+
+/// Returns the page of `request` that starts after the name hash `above`. It waits for a request if
+/// further members follow.
+fn page_after(above: Option<NameHash>, request: &PageRequest, cx: &Context<'_>) -> SyncPage {
+    let buckets = request.buckets;
+    let longest = usize::from(request.longest).clamp(MIN_DATAGRAM, cx.local.mtu);
+    let mut rows =
+        rows(buckets, above, NameHash::MAX, MAX_PAGE_ROWS + 1, cx, |row| !is_hearsay(row, cx));
+    let fit = pack(&rows, room_for_rows(&buckets, longest, cx)).next().map_or(0, <[_]>::len);
+    let is_last = fit == rows.len();
+    rows.truncate(fit);
+    let up_to = match rows.last() {
+        Some(row) if !is_last => row.update.hash(),
+        _ => NameHash::MAX,
+    };
+    SyncPage { buckets, above, up_to, waits_for_request: !is_last, rows }
 }
 
 /// Asks the peer `to` what it knows about `member`.
@@ -244,11 +242,11 @@ pub(super) fn contested(rows: &[SyncRow], cx: &mut Context<'_>) -> Vec<SyncRow> 
     downs
 }
 
-/// Sends `rows` in at most [`PAGE_WINDOW`] datagrams of `longest` bytes, which count as a single
-/// page for rate limiting.
-fn send_rows(to: Id, rows: &[SyncRow], longest: usize, cx: &mut Context<'_>) {
+/// Sends `rows` in at most [`PAGE_WINDOW`] datagrams, which count as a single page for rate
+/// limiting.
+fn send_rows(to: Id, rows: &[SyncRow], cx: &mut Context<'_>) {
     // One byte says that the body is a list of rows.
-    for part in pack(rows, cx.local.room_in(longest) - 1).take(PAGE_WINDOW) {
+    for part in pack(rows, cx.local.room_in(cx.local.mtu) - 1).take(PAGE_WINDOW) {
         send_page(to, SyncBody::Rows(part.to_vec()), cx);
     }
 }

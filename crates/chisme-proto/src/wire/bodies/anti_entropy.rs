@@ -21,13 +21,16 @@ pub(crate) enum SyncBody {
         above: NameHash,
         longest: u16,
     },
-    /// Rows that cover no range of names: what a page has lacked, or the answer to a `Query`.
+    /// Rows that cover no range of names: what a page has lacked or got wrong, and members that a
+    /// user has removed.
     Rows(Vec<SyncRow>),
     /// Asks what the receiver knows about `member`, in datagrams of at most `longest` bytes.
     Query {
         member: NameHash,
         longest: u16,
     },
+    /// Answers a `Query` with the page of the smallest bucket that contains its member.
+    QueryPage(SyncPage),
 }
 
 /// A page of the sender's member table. It lists every member in `buckets` whose name hash lies in
@@ -62,7 +65,8 @@ impl SyncBody {
     /// Returns the rows that the body carries, if any.
     pub(crate) fn rows(&self) -> &[SyncRow] {
         match self {
-            Self::Page(SyncPage { rows, .. }) | Self::Rows(rows) => rows,
+            Self::Page(page) | Self::QueryPage(page) => &page.rows,
+            Self::Rows(rows) => rows,
             Self::Digest(_) | Self::Buckets(..) | Self::Next { .. } | Self::Query { .. } => &[],
         }
     }

@@ -49,6 +49,7 @@ fn a_body() -> impl Strategy<Value = SyncBody> {
         any::<u64>().prop_map(SyncBody::Digest),
         digests,
         a_page().prop_map(SyncBody::Page),
+        a_page().prop_map(SyncBody::QueryPage),
         next,
         vec(a_row(), 0..6).prop_map(SyncBody::Rows),
         (a_hash(), any::<u16>()).prop_map(|(member, longest)| SyncBody::Query { member, longest }),

@@ -101,7 +101,15 @@ fn page() {
 fn query_and_rows() {
     let answer = row("n2@host", 3, MemberState::Left);
     check_body("sync: query", SyncBody::Query { member: answer.update.hash(), longest: 1_232 });
-    check_body("sync: rows", SyncBody::Rows(vec![answer]));
+    check_body("sync: rows", SyncBody::Rows(vec![answer.clone()]));
+    let page = SyncPage {
+        buckets: BucketSet::smallest_with(answer.update.hash()),
+        above: None,
+        up_to: NameHash::MAX,
+        waits_for_request: false,
+        rows: vec![answer],
+    };
+    check_body("sync: query page", SyncBody::QueryPage(page));
 }
 
 /// The digest formula is part of the wire protocol.
