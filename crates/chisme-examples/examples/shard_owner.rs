@@ -44,7 +44,7 @@ pub(crate) async fn run(
     mut say: impl FnMut(String),
 ) -> anyhow::Result<()> {
     let mut end = pin!(end);
-    let owners =
+    let mut owners =
         cluster.own_keys(Service::new(SERVICE, PORT), Quorum::majority_of(MAX_INSTANCES)).await?;
     let mut owned = BTreeSet::new();
     loop {

@@ -141,23 +141,34 @@ async fn work_can_check_the_term_that_cancels_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn tasks_that_share_a_candidacy_get_each_term_once() {
+    let cluster = single_node().await;
+    let candidacy = cluster.candidacy("job", Quorum::allow_split_brain()).await.expect("valid");
+    let work = async || {
+        let leader = candidacy.elected().await.expect("the node runs");
+        let began = Instant::now();
+        sleep(secs(5)).await;
+        (leader.term(), began)
+    };
+    let (one, other) = tokio::join!(biased; work(), work());
+    let (first, second) = (one.min(other), one.max(other));
+    assert!(first.0 < second.0 && second.1 - first.1 >= secs(5));
+}
+
+#[tokio::test(start_paused = true)]
 async fn each_clone_of_owners_sees_a_change() {
     let cluster = single_node().await;
-    let owners = Arc::new(
-        cluster
-            .own_keys(Service::new("carts", 1), Quorum::allow_split_brain())
-            .await
-            .expect("valid arguments"),
-    );
-    let clone = (*owners).clone();
+    let owners = cluster.own_keys(Service::new("carts", 1), Quorum::allow_split_brain()).await;
+    let mut owners = owners.expect("valid arguments");
+    let mut clone = owners.clone();
     sleep(secs(6)).await;
     assert!(owners.owns("ada"));
-    for one in [&*owners, &clone] {
+    for one in [&mut owners, &mut clone] {
         one.changed().await.expect("the first call returns at once");
         assert!(timeout(secs(10), one.changed()).await.is_err(), "renewals are no change");
     }
     owners.registration().drain().await.expect("drain the service");
-    for one in [&*owners, &clone] {
+    for one in [&mut owners, &mut clone] {
         timeout(millis(1), one.changed())
             .await
             .expect("the owners have changed")

@@ -191,7 +191,7 @@ impl Lab {
             cluster.wait_for_members(2, secs(10)).await.expect("another node runs");
         }
         if let Some(service) = spec.service.clone() {
-            let owners = cluster.own_keys(service, spec.quorum).await.expect("valid arguments");
+            let mut owners = cluster.own_keys(service, spec.quorum).await.expect("valid arguments");
             self.observed().owners.insert(host, owners.clone());
             if let Some(time) = spec.requests {
                 let load = Load { host, time, clock_rate: spec.clock_rate };

@@ -84,7 +84,7 @@ async fn instance_in_any_status_has_a_majority_only_once_it_can_vote() {
         let started = Instant::now();
         let service = Some(Service::new("carts", 80).with_status(status));
         lab.start("c", &Spec { service, ..Spec::instance(Quorum::majority_of(3)) }).await;
-        let owners = lab.owners_on("c");
+        let mut owners = lab.owners_on("c");
         while !owners.has_majority() {
             timeout(secs(3), owners.changed()).await.expect("a change").expect("the node runs");
         }
@@ -203,7 +203,7 @@ async fn many_instances_divide_the_keys_under_packet_loss() {
 async fn keys_that_leave_and_return_between_two_calls_are_a_change() {
     let lab = settled(1, 3, Quorum::majority_of(3)).await;
     let key = (0..KEYS).find(|key| lab.owners_of(*key) == ["a"]).expect("each host owns keys");
-    let owners = Owners::clone(&lab.owners_on("a"));
+    let mut owners = lab.owners_on("a");
     owners.changed().await.expect("the first call returns");
     timeout(secs(10), owners.changed()).await.expect_err("a renewal is no change");
 

@@ -102,7 +102,7 @@ async fn node_that_is_not_ready_neither_leads_nor_owns_keys() {
     let wrong_cookie = Cookie::new(&"77".repeat(32)).expect("a cookie");
     let builder = node("c", lab.network.host("c")).cookie(wrong_cookie);
     let stranger = builder.start().await.expect("start the node");
-    let owners = stranger.own_keys(Service::new("carts", 80), QUORUM).await.expect("a service");
+    let mut owners = stranger.own_keys(Service::new("carts", 80), QUORUM).await.expect("a service");
     let owns_keys = async {
         while !owners.owns("key") {
             owners.changed().await.expect("the node runs");

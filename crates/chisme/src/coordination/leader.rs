@@ -135,7 +135,7 @@ impl Candidacy {
     /// Campaigns until this node is elected and returns the guard of the new term. Cancel safe.
     ///
     /// Call it again after you have dropped the guard. The candidacy has kept voting, so it does
-    /// not wait for a lease again.
+    /// not wait for a lease again. If several tasks wait, exactly one of them gets each term.
     ///
     /// In a `select!` loop, poll it at least every 2 s, and within 70 % of the lease. A term that
     /// nobody has picked up by then is given back.

@@ -341,7 +341,7 @@ async fn other_threads_learn_that_a_frozen_node_has_lost_its_keys() {
     let owners = server
         .cluster
         .own_keys(Service::new("carts", 80), Quorum::allow_split_brain().lease(LEASE));
-    let owners = owners.await.expect("a valid service");
+    let mut owners = owners.await.expect("a valid service");
     until(async || owners.has_majority()).await;
 
     let deadlock = server.deadlock();

@@ -162,8 +162,9 @@ impl Wallet {
     }
 
     async fn invalidate(&self) -> Result<()> {
+        let mut owners = self.owners.clone();
         loop {
-            self.owners.changed().await?;
+            owners.changed().await?;
             if self.bug != Some(Bug::StaleCache) {
                 let mut cache = self.cache();
                 cache.epoch += 1;
