@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use chisme::internal::ProxyCandidacy;
 use chisme::{Candidacy, Cluster, ErrorKind, Leader, MAX_CANDIDACIES, Quorum, Service, Stopped};
@@ -24,6 +25,12 @@ async fn single_node() -> Cluster {
 /// Sets up a leader on `a`, a vote-only witness on `b` and a waiting successor on `c`. The leader
 /// guard is the only handle to its node.
 async fn leader_with_successor() -> (Lab, Leader, Candidacy) {
+    let (lab, _, leader, witness) = leading_node_with_successor().await;
+    (lab, leader, witness)
+}
+
+/// Like [`leader_with_successor`], but also returns the leader's node.
+async fn leading_node_with_successor() -> (Lab, Cluster, Leader, Candidacy) {
     let mut lab = Lab::new(1);
     let cluster = node("a", lab.network.host("a")).start().await.expect("start the node");
     let voter = node("b", lab.network.host("b")).start().await.expect("start the node");
@@ -31,7 +38,7 @@ async fn leader_with_successor() -> (Lab, Leader, Candidacy) {
     let leader = cluster.lead("job", Quorum::majority_of(3)).await.expect("two are a majority");
     lab.start("c", &Spec::candidate(Quorum::majority_of(3))).await;
     sleep(secs(5)).await;
-    (lab, leader, witness)
+    (lab, cluster, leader, witness)
 }
 
 #[tokio::test(start_paused = true)]
@@ -121,6 +128,68 @@ async fn stale_leader_guard_does_not_block_a_successor() {
     lab.network.heal();
     assert!(lab.wait_for_leader().await <= secs(1));
     assert!(!leader.is_held());
+}
+
+/// The ways in which the leader on `a` loses its term while it keeps its guard.
+#[derive(Clone, Copy, Debug)]
+enum Loss {
+    Partition,
+    Leave,
+    Stop,
+}
+
+impl Loss {
+    const ALL: [Self; 3] = [Self::Partition, Self::Leave, Self::Stop];
+
+    /// Returns a leader that is about to lose its term, and the witness that elects its successor.
+    async fn begin(self) -> (Lab, Leader, Candidacy) {
+        let (lab, cluster, leader, witness) = leading_node_with_successor().await;
+        assert_eq!(leader.stop_time(), millis(500));
+        match self {
+            Self::Partition => lab.network.partition(&["a"], &["b", "c"]),
+            Self::Leave => _ = tokio::spawn(async move { cluster.leave().await }),
+            Self::Stop => cluster.stop().await,
+        }
+        (lab, leader, witness)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stop_time_counts_down_once_the_term_is_lost() {
+    for loss in Loss::ALL {
+        let (_lab, leader, _witness) = loss.begin().await;
+        leader.lost().await;
+        let at_first = leader.stop_time();
+        assert!((millis(498)..=millis(500)).contains(&at_first), "{loss:?}: {at_first:?}");
+        sleep(millis(300)).await;
+        assert_eq!(leader.stop_time(), at_first - millis(300), "{loss:?}");
+    }
+}
+
+/// Like a process that was frozen, the leader does not look at its guard in the meantime.
+#[tokio::test(start_paused = true)]
+async fn leader_that_notices_only_after_its_successor_has_begun_has_no_stop_time() {
+    for loss in Loss::ALL {
+        let (lab, leader, _witness) = loss.begin().await;
+        lab.wait_for_leader().await;
+        assert_eq!(leader.stop_time(), Duration::ZERO, "{loss:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn guard_of_an_earlier_term_has_no_stop_time() {
+    let network = Network::new(1);
+    let mut candidacies = Vec::new();
+    for host in ["a", "b"] {
+        let cluster = node(host, network.host(host)).start().await.expect("start the node");
+        candidacies.push(cluster.candidacy("job", Quorum::majority_of(3)).await.expect("valid"));
+    }
+    let first = candidacies[0].elected().await.expect("two are a majority");
+    network.partition(&["a"], &["b"]);
+    sleep(secs(3)).await;
+    network.heal();
+    let second = candidacies[0].elected().await.expect("two are a majority");
+    assert_eq!((first.stop_time(), second.stop_time()), (Duration::ZERO, millis(500)));
 }
 
 #[tokio::test(start_paused = true)]

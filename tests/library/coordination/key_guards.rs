@@ -110,6 +110,11 @@ impl Instances {
         owners.registration().set_status(status).await.expect("set the status");
     }
 
+    async fn wait_for_other_owner(&self) {
+        let has_moved = || self.lab.owners_of(self.moving).iter().any(|host| *host != "a");
+        self.lab.wait_until("another instance owns the key", has_moved).await;
+    }
+
     async fn wait_for_new_owner(&self) -> Duration {
         self.lab.wait_until("the key moves", || !self.lab.owners_of(self.moving).is_empty()).await
     }
@@ -212,6 +217,39 @@ async fn leave_waits_for_a_guard_with_a_long_lease() {
     leave.await;
     all.wait_for_new_owner().await;
     assert!(dropped.elapsed() <= HANDOVER_TIME);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stop_time_counts_down_once_the_guard_is_lost() {
+    for cause in CAUSES {
+        let mut all = Instances::start(Quorum::majority_of(5)).await;
+        let guard = all.hold(all.moving);
+        assert_eq!(guard.stop_time(), millis(500));
+        all.begin_handover(cause).await;
+        guard.lost().await;
+        let at_first = guard.stop_time();
+        assert!((millis(490)..=millis(500)).contains(&at_first), "{cause:?}: {at_first:?}");
+        sleep(millis(300)).await;
+        assert_eq!(guard.stop_time(), at_first - millis(300), "{cause:?}");
+    }
+}
+
+/// Like a process that was frozen, the request does not look at its guard in the meantime.
+#[tokio::test(start_paused = true)]
+async fn request_that_notices_only_after_its_key_has_moved_has_no_stop_time() {
+    for cause in CAUSES {
+        let mut all = Instances::start(Quorum::majority_of(5)).await;
+        let guard = all.hold(all.moving);
+        all.begin_handover(cause).await;
+        all.wait_for_other_owner().await;
+        assert_eq!(guard.stop_time(), Duration::ZERO, "{cause:?}");
+    }
+
+    let all = Instances::start(Quorum::majority_of(5)).await;
+    let guard = all.hold(all.moving);
+    all.lab.network.partition(&["a"], &["b", "c", "d"]);
+    all.wait_for_other_owner().await;
+    assert_eq!(guard.stop_time(), Duration::ZERO);
 }
 
 #[tokio::test(start_paused = true)]

@@ -368,7 +368,7 @@ impl Worker {
         let _work = self.checker.begin_work(self.host, leader.term());
         tokio::select! {
             biased;
-            () = leader.lost() => sleep(leader.stop_time() - TIMER_SLACK).await,
+            () = leader.lost() => sleep(leader.stop_time().saturating_sub(TIMER_SLACK)).await,
             () = self.resign.notified() => {}
         }
     }

@@ -107,7 +107,8 @@ impl Request {
             RequestTime::Fixed(time) => sleep(time).await,
             RequestTime::Longest => {
                 self.guard.lost().await;
-                sleep(self.guard.stop_time().div_f64(self.load.clock_rate) - TIMER_SLACK).await;
+                let left = self.guard.stop_time().div_f64(self.load.clock_rate);
+                sleep(left.saturating_sub(TIMER_SLACK)).await;
             }
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chisme_proto::Instant;
 use tokio::time::sleep;
 
 use super::participation::Participation;
@@ -15,11 +16,10 @@ use crate::view::select::KeyHash;
 /// Keeps a key on this instance while a request works on it. Returned by
 /// [`Owners::hold`](crate::Owners::hold).
 ///
-/// No other instance owns the key until you drop the guard, or until
-/// [`stop_time`](Self::stop_time) has passed after [`lost`](Self::lost), whichever comes first. So
-/// a request that takes less than the stop time, 500 ms by default, only has to keep the guard.
-/// Longer work must watch `lost`, and stop in time. The time that a task waits in a busy runtime's
-/// queue counts too.
+/// No other instance owns the key until you drop the guard, or until the guard is
+/// [`lost`](Self::lost) and its [`stop_time`](Self::stop_time) has run out. So a request that takes
+/// less than the stop time, 500 ms by default, only has to keep the guard. Longer work must watch
+/// `lost`, and stop in time. The time that a task waits in a busy runtime's queue counts too.
 ///
 /// Guards do not exclude each other: two requests on this instance can hold the same key. And a
 /// process can freeze for longer than the stop time, and then resume its request. The book's page
@@ -62,13 +62,20 @@ impl KeyGuard {
         !self.time_left().is_zero()
     }
 
-    /// Returns how long the work may go on after the guard is lost: a fifth of the lease.
+    /// Returns how long the work may still go on once the guard is [`lost`](Self::lost).
+    ///
+    /// While the guard is held, this is a fifth of the lease. It counts down from the moment at
+    /// which the guard was lost, even if this task notices that only later. **Zero means that
+    /// another instance may own the key already**, for example because this process was frozen.
+    /// Then skip any last write, such as a checkpoint.
     pub fn stop_time(&self) -> Duration {
-        self.guards.stop_time
+        let now = self.now();
+        self.end_grant_if_stopped(now);
+        self.guards.stop_time_left(self.id, now)
     }
 
     /// Waits until this instance begins to give up the key. Finish or cancel the work within
-    /// [`stop_time`](Self::stop_time) from then on.
+    /// [`stop_time`](Self::stop_time).
     ///
     /// This happens when the key moves to a new instance, when this instance drains or leaves, and
     /// when its lease is about to end because no majority answers.
@@ -93,11 +100,20 @@ impl KeyGuard {
     }
 
     fn time_left(&self) -> Duration {
-        // A node that has stopped could not end the grant.
+        let now = self.now();
+        self.end_grant_if_stopped(now);
+        self.guards.time_left(self.id, now)
+    }
+
+    /// Ends the grant on behalf of a node that has stopped, and so cannot end it.
+    fn end_grant_if_stopped(&self, now: Instant) {
         if self.grants.is_closed() {
-            return Duration::ZERO;
+            self.guards.set_grant(None, now);
         }
-        self.guards.time_left(self.id, self.cluster.channels().clock.now())
+    }
+
+    fn now(&self) -> Instant {
+        self.cluster.channels().clock.now()
     }
 }
 

@@ -1,7 +1,6 @@
 //! Leader election: runs a job on one node at a time.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use chisme_proto::{CandidacyCommand, Goal, Grant, Instant, Right};
@@ -205,9 +204,9 @@ fn lock(state: &Mutex<CampaignState>) -> MutexGuard<'_, CampaignState> {
 /// Drop the guard when the work has stopped, and another candidate takes over immediately. The
 /// guard keeps the node running.
 ///
-/// The term ends when a majority no longer renews it, or when the node leaves. **Stop the work
-/// within [`stop_time`](Self::stop_time) of [`lost`](Self::lost):** a successor does not wait
-/// longer.
+/// The term ends when a majority no longer renews it, or when the node leaves. **After
+/// [`lost`](Self::lost), stop the work within [`stop_time`](Self::stop_time):** a successor does
+/// not wait longer.
 ///
 /// The lease is renewed only while the runtime that received the guard runs tasks. If that runtime
 /// hangs for more than 40 % of a lease, or shuts down, the term may end. A long queue of tasks does
@@ -223,16 +222,19 @@ pub struct Leader {
     participation: Arc<Participation>,
     term: Term,
     stop_time: Duration,
-    /// Set once a caller has seen the term end, so that a late renewal cannot revive the term.
-    is_lost: Arc<AtomicBool>,
+    /// When the term ended. Set once a caller has seen that, so that a late renewal cannot revive
+    /// the term.
+    ended: Arc<OnceLock<Instant>>,
     _renewals: JoinSet<()>,
 }
 
 impl Leader {
     fn new(participation: Arc<Participation>, term: Term, stop_time: Duration) -> Self {
-        let is_lost = Arc::<AtomicBool>::default();
-        let renewals = participation.repeat(CandidacyCommand::Renew(term), Arc::clone(&is_lost));
-        Self { participation, term, stop_time, is_lost, _renewals: renewals }
+        let ended = Arc::new(OnceLock::new());
+        let shared = Arc::clone(&ended);
+        let has_ended = move || shared.get().is_some();
+        let renewals = participation.repeat(CandidacyCommand::Renew(term), has_ended);
+        Self { participation, term, stop_time, ended, _renewals: renewals }
     }
 
     /// Returns the number of this term, which is the fencing token.
@@ -251,18 +253,35 @@ impl Leader {
 
     /// Returns how long the term lasts if it is not renewed again, or zero if it has ended.
     pub fn time_left(&self) -> Duration {
-        let participation = &self.participation;
-        let left = match participation.grants.get().grant {
-            Some(grant) if grant.right == Right::Lead(self.term) => participation.time_left(&grant),
-            _ => Duration::ZERO,
+        let granted = self.participation.grants.get();
+        let now = self.now();
+        let end = match granted.last_term {
+            Some((term, end)) if term == self.term => end,
+            // The next term begins only after this one's stop time.
+            _ => Instant::default(),
         };
-        let was_lost = self.is_lost.fetch_or(left.is_zero(), Ordering::SeqCst);
-        if was_lost { Duration::ZERO } else { left }
+        if granted.grant.is_none() || end <= now {
+            self.ended.get_or_init(|| end.min(now));
+        }
+        if self.ended.get().is_some() { Duration::ZERO } else { end - now }
     }
 
-    /// Returns how long the work may go on after the term has ended: a fifth of the lease.
-    pub const fn stop_time(&self) -> Duration {
-        self.stop_time
+    /// Returns how long the work may still go on once the term is [`lost`](Self::lost).
+    ///
+    /// While the term is held, this is a fifth of the lease. It counts down from the moment at
+    /// which the term ended, even if this task notices that only later. **Zero means that a
+    /// successor may be working already**, for example because this process was frozen. Then skip
+    /// any last write, such as a checkpoint.
+    pub fn stop_time(&self) -> Duration {
+        if self.is_held() {
+            return self.stop_time;
+        }
+        let ended = self.ended.get().expect("`is_held` has noted the end");
+        (*ended + self.stop_time) - self.now()
+    }
+
+    fn now(&self) -> Instant {
+        self.participation.cluster.channels().clock.now()
     }
 
     /// Waits until this node loses the leadership.

@@ -1,7 +1,7 @@
 //! The handle to a candidacy in the protocol core.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use chisme_proto::{CandidacyCommand, CandidacyId, Goal, Grant, LeaseTime, Subject};
@@ -104,7 +104,7 @@ impl Participation {
         self.lease.command_interval()
     }
 
-    /// Repeats `command` until `has_ended` is set, the result is dropped, or the node stops. The
+    /// Repeats `command` until `has_ended` is true, the result is dropped, or the node stops. The
     /// command is sent only while the current runtime makes progress, so that the core stops asking
     /// for votes if that runtime hangs or shuts down.
     ///
@@ -113,7 +113,7 @@ impl Participation {
     pub(super) fn repeat(
         &self,
         command: CandidacyCommand,
-        has_ended: Arc<AtomicBool>,
+        has_ended: impl Fn() -> bool + Send + 'static,
     ) -> JoinSet<()> {
         let requests = self.cluster.channels().requests.clone();
         let id = self.id;
@@ -132,7 +132,7 @@ impl Participation {
                     Some(probe) => makes_progress(probe, next).await,
                     None => true,
                 };
-                if has_ended.load(Ordering::SeqCst) {
+                if has_ended() {
                     return;
                 }
                 if is_working

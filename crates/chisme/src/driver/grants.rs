@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use chisme_proto::{CandidacyError, CandidacyId, Grant, Instant};
+use chisme_proto::{CandidacyError, CandidacyId, Grant, Instant, Right, Term};
 use tokio::sync::oneshot;
 
 use crate::view::latest;
@@ -29,6 +29,8 @@ pub(crate) struct Granted {
     /// Counts every change other than a timely renewal, so that a slow reader can tell that a right
     /// was lost and has come back.
     pub(crate) changes: u64,
+    /// The latest term, and when it ends or has ended. The leader's stop time counts from then.
+    pub(crate) last_term: Option<(Term, Instant)>,
 }
 
 impl Granted {
@@ -40,6 +42,11 @@ impl Granted {
         };
         if !is_unchanged {
             self.changes += 1;
+        }
+        if let Some(Grant { right: Right::Lead(term), until, .. }) = grant {
+            self.last_term = Some((term, until));
+        } else if let Some((_, end)) = &mut self.last_term {
+            *end = now.min(*end);
         }
         self.grant = grant;
     }
@@ -142,7 +149,11 @@ impl Grants {
         dead
     }
 
-    pub(super) fn close_all(&mut self) {
+    /// Ends all grants at `now`, and closes their channels.
+    pub(super) fn close_all(&mut self, now: Instant) {
+        for id in self.channels.keys() {
+            self.publish(*id, None, now);
+        }
         self.channels.clear();
     }
 }

@@ -93,6 +93,16 @@ impl KeyGuards {
         }
     }
 
+    /// Returns what is left of a guard's stop time, which is all of it while the guard is held.
+    pub(crate) fn stop_time_left(&self, id: KeyGuardId, now: Instant) -> Duration {
+        let mut table = self.lock();
+        self.end_expired_grant(&mut table, now);
+        match table.lost.get(&id) {
+            Some(lost) => lost.deadline - now,
+            None => self.stop_time,
+        }
+    }
+
     /// Removes a guard. Returns whether the driver must be woken, because it may be waiting for it.
     pub(crate) fn remove(&self, id: KeyGuardId) -> bool {
         let mut table = self.lock();
@@ -108,7 +118,7 @@ impl KeyGuards {
 /// The driver's side.
 impl KeyGuards {
     /// Replaces the grant. The guards on keys that the new grant does not include are lost.
-    pub(super) fn set_grant(&self, grant: Option<Grant>, now: Instant) {
+    pub(crate) fn set_grant(&self, grant: Option<Grant>, now: Instant) {
         let mut table = self.lock();
         self.end_expired_grant(&mut table, now);
         let held = table.held.len();

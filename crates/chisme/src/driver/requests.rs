@@ -160,7 +160,7 @@ impl Driver {
                 // Give up ownership locally before any peer learns of the leave and takes over.
                 let snapshots = &self.publisher.snapshots;
                 snapshots.modify(|published| published.withdraw(MemberState::Left, &self.clock));
-                self.grants.close_all();
+                self.grants.close_all(self.clock.now());
                 self.is_leaving = true;
                 Command::Leave
             }
