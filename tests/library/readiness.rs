@@ -207,7 +207,7 @@ async fn node_that_cannot_join_gives_the_reason_instead_of_a_list() {
     assert_eq!(error.to_string(), format!("the node is not ready after 1s: {reason}"));
 
     let (ready, list, ()) = tokio::join!(stranger.ready(), watch.next(), stranger.leave());
-    assert_eq!((ready.err(), list), (Some(Stopped), None));
+    assert!(matches!((ready, list), (Err(Stopped { .. }), None)));
 }
 
 #[tokio::test(start_paused = true)]

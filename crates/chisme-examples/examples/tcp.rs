@@ -25,7 +25,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chisme_proto::{
     ClusterName, Config, Contact, Cookie, Endpoints, Event, Identity, Input, Instant, KeyRing,
-    Node, NodeName, Output, Session, StretchedCookie,
+    Node, NodeName, Output, StretchedCookie, variants,
 };
 
 /// The capacity of the inbound queue and of each outbound queue. Excess frames are dropped, since
@@ -93,7 +93,7 @@ fn new_node(name: &str, addr: SocketAddr, cookie: &Cookie) -> Result<Node, Box<d
     let unix_millis = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
     let identity = Identity {
         name: NodeName::parse(name)?,
-        session: Session::new(
+        session: variants::session(
             unix_millis,
             u32::from_ne_bytes([seed[0], seed[1], seed[2], seed[3]]),
         ),

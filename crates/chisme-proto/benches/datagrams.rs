@@ -9,7 +9,7 @@ use std::hint::black_box;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme_proto::{Command, Encryption, Endpoints, Identity, Input, NodeName, Session};
+use chisme_proto::{Command, Encryption, Endpoints, Identity, Input, NodeName, variants};
 use divan::Bencher;
 use ring::hmac;
 
@@ -71,7 +71,7 @@ fn assumed(members: u16, session: u64) -> Vec<Identity> {
         let [high, low] = n.to_be_bytes();
         Identity {
             name: NodeName::parse(&format!("m{session}-{n}@host")).expect("valid"),
-            session: Session::new(1_735_689_600_000, 1),
+            session: variants::session(1_735_689_600_000, 1),
             endpoints: Endpoints::one(SocketAddr::from(([10, 1, high, low], 4747))),
         }
     };

@@ -37,7 +37,7 @@
 //! cluster.leave("n3");
 //! cluster.run_for(secs(5));
 //! let events = &cluster.events_of("n1")[read..];
-//! assert!(matches!(events, [(_, Event::Left(member))] if member.name.as_str() == "n3@sim"));
+//! assert!(matches!(events, [(_, Event::Left(member))] if member.name == "n3@sim"));
 //! ```
 //!
 //! # Scenarios

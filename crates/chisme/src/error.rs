@@ -62,6 +62,7 @@ pub enum ErrorKind {
 /// [`Cluster::stopped`](crate::Cluster::stopped) returns the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the node has stopped")]
+#[non_exhaustive]
 pub struct Stopped;
 
 impl Error {

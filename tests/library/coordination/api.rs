@@ -279,7 +279,7 @@ async fn waits_end_when_the_node_stops() {
     let candidacy =
         cluster.candidacy("job", Quorum::majority_of(3)).await.expect("valid arguments");
     let (elected, ()) = tokio::join!(biased; candidacy.elected(), cluster.stop());
-    assert_eq!(elected.err(), Some(Stopped));
+    assert!(matches!(elected, Err(Stopped { .. })));
     assert_eq!(
         cluster.lead("other", Quorum::allow_split_brain()).await.expect_err("stopped").kind(),
         ErrorKind::Stopped

@@ -1,4 +1,5 @@
-//! Constructors for the non-exhaustive types and variants that drivers and their tests create.
+//! Constructors for the opaque or non-exhaustive types and variants that drivers and their tests
+//! create.
 //!
 //! They are free functions because methods would become part of the `chisme` crate's API.
 
@@ -7,7 +8,7 @@ use std::time::Duration;
 
 use super::Warning;
 use crate::counters::Rejection;
-use crate::types::{DownCause, DownReason, NodeName};
+use crate::types::{DownCause, DownReason, NodeName, Session, VersionRange};
 
 /// Creates a [`Warning::SendFails`].
 pub const fn send_fails(to: SocketAddr, error: String) -> Warning {
@@ -42,4 +43,15 @@ pub const fn name_conflict(name: NodeName, holder: SocketAddr, claimant: SocketA
 /// Creates the cause of a failure that this node has detected.
 pub const fn down_cause(reason: DownReason, silence: Duration) -> DownCause {
     DownCause::new(reason, silence)
+}
+
+/// Creates the session of a process from its start time and random bits. Uses 42 bits of
+/// `unix_millis`, which is enough until the year 2109, and 22 bits of `random`.
+pub const fn session(unix_millis: u64, random: u32) -> Session {
+    Session::new(unix_millis, random)
+}
+
+/// Creates the range of protocol versions from `min` to `max`, inclusive.
+pub const fn version_range(min: u8, max: u8) -> VersionRange {
+    VersionRange { min, max }
 }

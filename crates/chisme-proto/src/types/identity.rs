@@ -12,7 +12,8 @@ use super::{Endpoints, NodeName};
 pub struct Identity {
     /// Its name, unique in its cluster.
     pub name: NodeName,
-    /// Its session, which must increase with every start of the process: see [`Session::new`].
+    /// Its session, which must increase with every start of the process: see
+    /// [`variants::session`](crate::variants::session).
     pub session: Session,
     /// Where peers reach it. May be empty if
     /// [`Config::endpoint_is_guess`](crate::Config::endpoint_is_guess) is set.
@@ -20,12 +21,10 @@ pub struct Identity {
 }
 
 /// One run of a process: new at every start, greater than those before it.
-///
-/// The upper 42 bits are the Unix time of the start in milliseconds, the lower 22 are random.
-/// Zero stands for "not known yet".
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Session(u64);
 
+/// The lower bits of a session are random. The upper 42 are its start time in Unix milliseconds.
 const RANDOM_BITS: u32 = 22;
 const RANDOM_MASK: u64 = (1 << RANDOM_BITS) - 1;
 
@@ -34,7 +33,7 @@ impl Session {
 
     /// Creates a session from its start time and random bits. Uses 42 bits of `unix_millis` (enough
     /// until the year 2109) and 22 bits of `random`.
-    pub const fn new(unix_millis: u64, random: u32) -> Self {
+    pub(crate) const fn new(unix_millis: u64, random: u32) -> Self {
         let session = (unix_millis << RANDOM_BITS) | (random as u64 & RANDOM_MASK);
         // Zero is reserved for `Session::NONE`.
         Self::from_u64(if session == 0 { 1 } else { session })
@@ -50,7 +49,7 @@ impl Session {
         Self::new(self.unix_millis() + 1, random)
     }
 
-    /// Returns the session as the number that datagrams carry.
+    /// Returns the session as an opaque number, for storing it. Later sessions have higher numbers.
     pub const fn to_u64(self) -> u64 {
         self.0
     }
@@ -170,6 +169,7 @@ impl Default for MaxFreeze {
 
 /// The inclusive range of protocol versions that a node supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct VersionRange {
     /// The oldest supported version.
     pub min: u8,

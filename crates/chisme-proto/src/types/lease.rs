@@ -135,7 +135,7 @@ impl LeaseTime {
 /// The number of a leadership term, for use as a fencing token.
 ///
 /// It is the time of the election in Unix microseconds, or one more than the highest term that a
-/// voter has seen. It is less than 2^63, so it fits an SQL `BIGINT`.
+/// voter has seen. It is less than 2^63, so `i64::from(term)` fits an SQL `BIGINT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Term(pub(crate) u64);
 
@@ -151,6 +151,18 @@ impl Term {
     /// Returns the term as a number.
     pub const fn get(self) -> u64 {
         self.0
+    }
+}
+
+impl From<Term> for u64 {
+    fn from(term: Term) -> Self {
+        term.0
+    }
+}
+
+impl From<Term> for i64 {
+    fn from(term: Term) -> Self {
+        term.0.cast_signed()
     }
 }
 

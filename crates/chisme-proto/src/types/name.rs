@@ -19,6 +19,8 @@ pub const MAX_CLUSTER_NAME_LEN: usize = 64;
 ///
 /// Both parts consist of ASCII letters, digits, `_`, `-` and `.`; the whole is at most 255 bytes.
 /// The host may also be an IPv6 address, as in `web-1@fd00::7`.
+///
+/// A name can be compared with a string, which must have both parts: `name == "web-1@host"`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeName(Arc<HashedName>);
 
@@ -134,6 +136,25 @@ impl AsRef<str> for NodeName {
         self.as_str()
     }
 }
+
+/// Implements `==` between a name and a kind of string, in both directions.
+macro_rules! compare_with {
+    ($($text:ty),*) => {$(
+        impl PartialEq<$text> for NodeName {
+            fn eq(&self, text: &$text) -> bool {
+                self.as_str() == &text[..]
+            }
+        }
+
+        impl PartialEq<NodeName> for $text {
+            fn eq(&self, name: &NodeName) -> bool {
+                name == self
+            }
+        }
+    )*};
+}
+
+compare_with!(str, &str, String);
 
 impl fmt::Display for NodeName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -303,6 +324,15 @@ fn slot_of(text: &[u8], slots: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn name_equals_its_full_text() {
+        let name = NodeName::parse("web@host").expect("valid");
+        let text = String::from("web@host");
+        assert_eq!([name == "web@host", name == *"web@host", name == text], [true; 3]);
+        assert_eq!(["web@host" == name, *"web@host" == name, text == name], [true; 3]);
+        assert_eq!([name == "web", "Web@host" == name], [false; 2]);
+    }
 
     #[test]
     fn colons_are_allowed_only_in_an_ipv6_host() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chisme_proto::{
     ClusterName, Config, Contact, Cookie, Endpoints, Identity, KeyRing, NodeName, Session,
-    StretchedCookie,
+    StretchedCookie, variants,
 };
 
 /// The wall-clock time at which each test starts, in Unix milliseconds.
@@ -42,7 +42,7 @@ pub(crate) fn name(n: u8) -> NodeName {
 }
 
 pub(crate) fn session(n: u8) -> Session {
-    Session::new(START, n.into())
+    variants::session(START, n.into())
 }
 
 pub(crate) fn addr(n: u8) -> SocketAddr {

@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use chisme_proto::{
     Command, Config, Contact, Endpoints, Identity, Input, Node, NodeName, Output, RequestId,
-    Session,
+    variants,
 };
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
@@ -91,7 +91,7 @@ impl Attacker {
         let from = SocketAddr::from((ATTACKER, PORT));
         let identity = Identity {
             name: NodeName::parse("n0@sim").expect("a constant that is a name"),
-            session: Session::new(world.unix_millis(), self.rng.random()),
+            session: variants::session(world.unix_millis(), self.rng.random()),
             endpoints: Endpoints::one(from),
         };
         let seed = self.rng.random();

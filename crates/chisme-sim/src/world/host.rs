@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chisme_proto::{
     ClusterName, Config, Cookie, Endpoints, Identity, Instant, KeyRing, LeaseTime, LifelineId,
-    MAX_DATAGRAM_AGE, MemberState, Node, NodeName, NodeState, Session, SharedRecords,
-    StretchedCookie, Term,
+    MAX_DATAGRAM_AGE, MemberState, Node, NodeName, NodeState, SharedRecords, StretchedCookie, Term,
+    variants,
 };
 
 use rand::RngExt;
@@ -95,7 +95,7 @@ impl Setup {
 
     /// Returns the identity for a process that starts at `unix_millis`.
     fn identity(&self, unix_millis: u64, random: u32) -> Identity {
-        let session = Session::new(unix_millis, random);
+        let session = variants::session(unix_millis, random);
         Identity { name: self.name.clone(), session, endpoints: self.endpoints() }
     }
 }

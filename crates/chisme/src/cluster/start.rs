@@ -4,7 +4,9 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 
-use chisme_proto::{Command, DEFAULT_PORT, Identity, Input, Node, PORT_SPAN, Session, is_allowed};
+use chisme_proto::{
+    Command, DEFAULT_PORT, Identity, Input, Node, PORT_SPAN, Session, is_allowed, variants,
+};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tracing::Instrument;
@@ -49,7 +51,7 @@ impl Builder {
         // Create the session before stretching the cookie, which is slow. Sessions contain a
         // timestamp and should sort in the order in which their processes started.
         let started = session_start(platform.unix_millis(), self.previous_session);
-        let session = Session::new(started, random_number(&*platform, &self.name)? as u32);
+        let session = variants::session(started, random_number(&*platform, &self.name)? as u32);
         let (sender, opened) = oneshot::channel();
         let (stop, stop_signal) = latest::channel(());
         let (on_end, sockets) = latest::channel(());

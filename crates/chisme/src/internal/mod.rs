@@ -20,3 +20,6 @@ pub use crate::seed::syntax::{ParseSeedError, Seed};
 pub use crate::system::os::uptime;
 pub use crate::system::thread::in_background;
 pub use crate::view::status::{KeyUse, Status};
+
+/// The error of an operation on a node that has stopped.
+pub const STOPPED: crate::Stopped = crate::Stopped;

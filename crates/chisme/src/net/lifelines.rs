@@ -337,6 +337,7 @@ async fn read_first_bytes(stream: &mut Connection) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    use chisme_proto::variants;
     use std::io::Read;
 
     use socket2::{Domain, Socket, Type};
@@ -397,8 +398,8 @@ mod tests {
 
     #[test]
     fn only_the_oldest_stale_lifelines_are_closed() {
-        let [up, reconnecting] = [100, 200].map(|millis| Session::new(millis, 0));
-        let down = (0..MAX_STALE as u64).map(|millis| Session::new(millis, 0));
+        let [up, reconnecting] = [100, 200].map(|millis| variants::session(millis, 0));
+        let down = (0..MAX_STALE as u64).map(|millis| variants::session(millis, 0));
         let mut lifelines = Lifelines::none();
         let mut connections = Vec::new();
         for session in [up, reconnecting].into_iter().chain(down).chain([reconnecting; 2]) {

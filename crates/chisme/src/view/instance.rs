@@ -98,7 +98,7 @@ impl Instance {
 
 #[cfg(test)]
 mod tests {
-    use chisme_proto::{MemberState, Reachability, Session};
+    use chisme_proto::{MemberState, Reachability, variants};
 
     use super::*;
 
@@ -115,7 +115,7 @@ mod tests {
         } = *usual.member;
         let changes: [fn(&mut Member); 12] = [
             |member| member.name = Member::started("b@h", 1).name,
-            |member| member.session = Session::new(2, 0),
+            |member| member.session = variants::session(2, 0),
             |member| member.state = MemberState::Suspect,
             |member| member.is_busy = true,
             |member| member.is_local = true,

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use chisme_proto::selection::Offer;
 use chisme_proto::{
     Change, DownCause, Endpoints, Location, MemberState, MemberView, NodeName, Reachability,
-    Record, Service, Session, Tags, location,
+    Record, Service, Session, Tags, location, variants,
 };
 
 use super::context::NodeContext;
@@ -89,7 +89,7 @@ impl Member {
             is_busy: false,
             is_forgotten: false,
             down_cause: None,
-            session: Session::new(unix_millis, 0),
+            session: variants::session(unix_millis, 0),
             endpoints: Endpoints::default(),
             reachability: Reachability::Reachable,
             is_cut_off: false,

@@ -28,7 +28,7 @@ async fn stream_starts_with_snapshot_then_changes() {
     let mut late = a.events();
     assert!(matches!(next(&mut late).await, Event::Snapshot(s) if s.members().len() == 2));
     b.leave().await;
-    assert!(matches!(next(&mut late).await, Event::Left(m) if m.name.as_str() == "b@h"));
+    assert!(matches!(next(&mut late).await, Event::Left(m) if m.name == "b@h"));
     assert!(matches!(next(&mut early).await, Event::Left(_)));
 }
 
@@ -94,7 +94,7 @@ async fn member_that_joins_before_the_first_read_gets_an_up() {
     let mut events = a.events();
     join(&b, &a).await;
     assert!(matches!(next(&mut events).await, Event::Snapshot(s) if s.members().len() == 1));
-    assert!(matches!(next(&mut events).await, Event::Up(m) if m.name.as_str() == "b@h"));
+    assert!(matches!(next(&mut events).await, Event::Up(m) if m.name == "b@h"));
 }
 
 #[tokio::test]

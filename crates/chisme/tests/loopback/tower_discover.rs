@@ -22,5 +22,5 @@ async fn instances_become_endpoints() {
     let Ok(Change::Insert((name, _id), addr)) = next().await else { panic!("nothing was removed") };
     assert_eq!((name.as_str(), addr.map(|addr| addr.port())), ("b@h", Some(80)));
     billing.drain().await.expect("drain the service");
-    assert!(matches!(next().await, Ok(Change::Remove((name, _id))) if name.as_str() == "b@h"));
+    assert!(matches!(next().await, Ok(Change::Remove((name, _id))) if name == "b@h"));
 }

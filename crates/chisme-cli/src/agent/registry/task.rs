@@ -130,7 +130,7 @@ impl Task {
         let record = self.locations.add_to(state.record());
         match self.cluster.edit_record(RecordEdit::Replace(record)).await {
             Ok(result) => result.map_err(Refusal::Record),
-            Err(Stopped) => Err(Refusal::Leaving),
+            Err(Stopped { .. }) => Err(Refusal::Leaving),
         }
     }
 

@@ -1,6 +1,7 @@
 //! The handle through which the API asks for a reload, and learns how the last one went.
 
 use chisme::Stopped;
+use chisme::internal::STOPPED;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::agent::status::redaction::without_values;
@@ -39,8 +40,8 @@ impl ReloadHandle {
     /// Asks for a reload, and waits for its outcome.
     pub(crate) async fn request(&self) -> Result<Outcome, Stopped> {
         let (answer, outcome) = oneshot::channel();
-        self.requests.send(answer).await.map_err(|_| Stopped)?;
-        outcome.await.map_err(|_| Stopped)
+        self.requests.send(answer).await.map_err(|_| STOPPED)?;
+        outcome.await.map_err(|_| STOPPED)
     }
 
     pub(super) fn record(&self, outcome: Outcome) {

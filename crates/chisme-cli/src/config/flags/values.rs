@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chisme::internal::{DEFAULT_DNS_PORT, DEFAULT_HTTP_PORT, ParseSeedError, Seed};
 use chisme::{IpNet, Service};
-use chisme_proto::{Detector, Record, RecordError, VersionRange};
+use chisme_proto::{Detector, Record, RecordError, VersionRange, variants};
 use chisme_terminal::UsageError;
 use chisme_terminal::parse_duration;
 
@@ -125,7 +125,7 @@ pub(super) fn count(text: &str) -> Result<usize, String> {
 pub(super) fn versions(text: &str) -> Result<VersionRange, String> {
     let (min, max) = text.split_once('-').unwrap_or((text, text));
     match (min.parse(), max.parse()) {
-        (Ok(min), Ok(max)) if min <= max => Ok(VersionRange { min, max }),
+        (Ok(min), Ok(max)) if min <= max => Ok(variants::version_range(min, max)),
         _ => Err("expected a version or a range, as in 2 or 2-3".to_owned()),
     }
 }
@@ -219,8 +219,8 @@ mod tests {
 
     #[test]
     fn parses_single_version_or_range() {
-        assert_eq!(versions("2"), Ok(VersionRange { min: 2, max: 2 }));
-        assert_eq!(versions("2-3"), Ok(VersionRange { min: 2, max: 3 }));
+        assert_eq!(versions("2"), Ok(variants::version_range(2, 2)));
+        assert_eq!(versions("2-3"), Ok(variants::version_range(2, 3)));
         for wrong in ["3-2", "x", "300", ""] {
             assert!(versions(wrong).is_err(), "{wrong}");
         }

@@ -69,7 +69,7 @@ async fn lead(host: &str, write: impl AsyncFn(&PgPool, i64) -> Result<()>) -> Re
     loop {
         let leader = candidacy.elected().await?;
         while leader.is_held() {
-            _ = timeout(secs(2), write(&pool, leader.term().get().try_into()?)).await;
+            _ = timeout(secs(2), write(&pool, leader.term().into())).await;
             sleep(millis(200)).await;
         }
     }
