@@ -17,7 +17,7 @@ const SHORT_FREEZE: &[&str] = &["--down-after", "500ms", "--max-freeze", "500ms"
 fn listen(fixture: &AgentFixture, agent: &Agent) -> TcpListener {
     let listener = TcpListener::bind((fixture.loopback.ip(1), 0)).expect("a free port");
     let port = listener.local_addr().expect("a local address").port();
-    let check = json!({ "target": "port", "interval": "400ms", "timeout": "20s" });
+    let check = json!({ "target": "port", "interval": "200ms", "timeout": "20s" });
     put(agent, "/v1/services/web", &json!({ "port": port, "check": check }));
     listener
 }
@@ -119,7 +119,7 @@ fn term_outlasts_full_queue() -> bool {
     socket.listen(5).expect("listen");
     let listener = TcpListener::from(socket);
     let addr = listener.local_addr().expect("a local address");
-    let check = json!({ "target": "port", "interval": "4s" });
+    let check = json!({ "target": "port", "interval": "2s" });
     put(&agent, "/v1/services/web", &json!({ "port": addr.port(), "check": check }));
     let request = json!({ "allow_split_brain": true, "service": "web" });
     let mut leader = Candidate::connect(&agent, &request).expect("the agent accepts the candidate");

@@ -76,7 +76,7 @@ fn response_head(request: &str, default_status: u16) -> String {
 
 /// Returns a health check whose timeout is long enough for a busy machine.
 fn check(url: &str) -> Value {
-    json!({ "target": url, "interval": "400ms", "timeout": "1m" })
+    json!({ "target": url, "interval": "200ms", "timeout": "1m" })
 }
 
 /// Waits until service `id` has the given status and its check output contains `reason`.

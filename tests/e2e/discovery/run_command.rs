@@ -215,7 +215,7 @@ fn service_status_follows_the_program_health_check() {
     let server = loopback.service(1).to_string();
     let service = format!("billing:{}", loopback.service(1).port());
     let check = format!("http://{server}/");
-    let options = ["run", "--service", &service, "--check", &check, "--interval", "1s", "--"];
+    let options = ["run", "--service", &service, "--check", &check, "--interval", "500ms", "--"];
     let program = ["python3", "-c", PYTHON_SERVICE, &server, broken.to_str().expect("valid UTF-8")];
     let status = || {
         let services = other.get("/v1/services").json();

@@ -279,7 +279,7 @@ fn agent_reaps_orphans_as_pid_1() {
     let check = format!("exec:echo >>{}; {} 0.01 &", checks.display(), script.display());
     let config = folder.path().join("agent.toml");
     let service = "[[service]]\nname = \"billing\"\nport = 9002\n";
-    let text = format!("{service}check = {{ target = {check:?}, interval = \"200ms\" }}\n");
+    let text = format!("{service}check = {{ target = {check:?}, interval = \"100ms\" }}\n");
     std::fs::write(&config, text).expect("write the file");
     let mut command = Command::new("unshare");
     command.args(["--pid", "--fork", "--mount-proc", "--kill-child"]);

@@ -85,7 +85,7 @@ fn agent_freeze_does_not_time_out_a_health_check() {
     let target = Target::start(Loopback::new());
     let service = TcpListener::bind((target.loopback.ip(1), 0)).expect("a free port");
     let url = format!("http://{}/", service.local_addr().expect("a local address"));
-    let check = json!({ "target": url, "interval": "6s", "timeout": "3s" });
+    let check = json!({ "target": url, "interval": "3s", "timeout": "3s" });
     target.put("/v1/services/web", &json!({ "port": 80, "check": check }));
 
     let (mut request, _) = service.accept().expect("a check");

@@ -49,13 +49,12 @@ pub(crate) struct CheckPlan {
     /// `exec:COMMAND`. The API accepts `exec:` on the Unix socket only.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) target: CheckTarget,
-    /// The maximum time from a successful check to the end of the next check. A check that fails
-    /// or gets no response does so within this time, unless `timeout` is more than half the
-    /// interval.
-    #[serde(default = "two_seconds", with = "super::formats::duration")]
-    #[cfg_attr(test, schema(value_type = String, default = "2s"))]
+    /// The time from the start of one check to the start of the next.
+    #[serde(default = "one_second", with = "super::formats::duration")]
+    #[cfg_attr(test, schema(value_type = String, default = "1s"))]
     pub(crate) interval: Duration,
-    /// How long a check may take before it fails. Default: half the interval, and at most 10s.
+    /// How long a check may take before it fails. Default: the interval, but at least 1s and at
+    /// most 10s.
     #[serde(
         default,
         with = "super::formats::duration::optional",
@@ -92,8 +91,8 @@ pub(crate) struct CheckPlan {
     pub(crate) fall: NonZeroU16,
 }
 
-const fn two_seconds() -> Duration {
-    Duration::from_secs(2)
+const fn one_second() -> Duration {
+    Duration::from_secs(1)
 }
 
 const fn one_check() -> NonZeroU16 {
@@ -104,7 +103,7 @@ impl From<CheckTarget> for CheckPlan {
     fn from(target: CheckTarget) -> Self {
         Self {
             target,
-            interval: two_seconds(),
+            interval: one_second(),
             timeout: None,
             method: None,
             headers: Headers::default(),

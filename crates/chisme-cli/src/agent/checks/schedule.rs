@@ -13,7 +13,7 @@ use crate::agent::desired::check::{CheckResult, Health, Reaction};
 use crate::api::health_check::{CheckPlan, CheckTarget};
 
 /// The lower bound to which [`CheckPlan::interval`] is clamped.
-const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
@@ -25,17 +25,18 @@ const MAX_REASON_CHARS: usize = 256;
 /// trusted forever.
 const MAX_UNCHECKED_TIME: Duration = Duration::from_secs(30);
 
-/// A check that sets no timeout gets half its interval, but at most this. Consul's default is the
-/// same.
+/// A check that sets no timeout gets its interval, within these bounds. Checking more often should
+/// not make a check stricter, and Consul's default timeout is 10 s.
+const MIN_DEFAULT_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs a check periodically and calls `changed` whenever the result changes. Switching between
 /// passing and failing takes `rise` consecutive successes or `fall` consecutive failures.
 pub(crate) async fn repeat(mut prober: Prober, mut changed: impl AsyncFnMut(CheckResult)) {
     let interval = prober.plan.interval.clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
-    let default_timeout = MAX_DEFAULT_TIMEOUT.min(interval / 2);
+    let default_timeout = interval.clamp(MIN_DEFAULT_TIMEOUT, MAX_DEFAULT_TIMEOUT);
     let timeout = prober.plan.timeout.unwrap_or(default_timeout).min(MAX_CHECK_INTERVAL);
-    let mut begin = tokio::time::interval(interval - timeout.min(interval / 2));
+    let mut begin = tokio::time::interval(interval);
     begin.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut streak = Streak::default();
     let mut reported: Option<CheckResult> = None;
@@ -159,10 +160,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn default_timeout_is_half_the_interval_and_at_most_10_s() {
-        for (interval, expected) in [(2, "1s"), (10, "5s"), (60, "10s")] {
+    async fn default_timeout_is_the_interval_between_1_s_and_10_s() {
+        for (interval, expected) in [(200, "1s"), (1_000, "1s"), (5_000, "5s"), (60_000, "10s")] {
             let mut plan = CheckPlan::from(CheckTarget::Command("sleep 600".to_owned()));
-            plan.interval = Duration::from_secs(interval);
+            plan.interval = Duration::from_millis(interval);
             let (sender, mut results) = tokio::sync::mpsc::unbounded_channel();
             let result = tokio::select! {
                 () = repeat(prober(plan), async |result| _ = sender.send(result)) => None,
@@ -196,23 +197,25 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn checks_are_paced_by_the_interval() {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("bound");
-        let server = listener.local_addr().expect("bound").to_string();
-        let mut plan = CheckPlan::from(CheckTarget::Tcp(server));
-        (plan.interval, plan.timeout) = (Duration::from_millis(400), Some(Duration::from_secs(1)));
-        let started = Instant::now();
-        let four_checks = async {
-            for _ in 0..4 {
-                listener.accept().await.expect("a check");
+    /// The check has no service, so each run fails at once, and `fall` counts the runs.
+    #[tokio::test(start_paused = true)]
+    async fn interval_is_the_time_between_two_checks_whatever_the_timeout() {
+        let secs = Duration::from_secs;
+        let default = CheckPlan::from(CheckTarget::Port);
+        for (plan, expected) in [
+            (default.clone(), secs(3)),
+            (CheckPlan { interval: secs(2), ..default.clone() }, secs(6)),
+            (CheckPlan { interval: secs(2), timeout: Some(secs(30)), ..default }, secs(6)),
+        ] {
+            let plan = CheckPlan { fall: 4.try_into().expect("above 0"), ..plan };
+            let (sender, mut results) = tokio::sync::mpsc::unbounded_channel();
+            let started = Instant::now();
+            tokio::select! {
+                () = repeat(prober(plan), async |result| _ = sender.send(result)) => {}
+                _ = results.recv() => {}
             }
-        };
-        tokio::select! {
-            () = repeat(prober(plan), async |_| ()) => {}
-            () = four_checks => {}
+            assert_eq!(started.elapsed(), expected, "the time until the fourth check");
         }
-        assert!(started.elapsed() >= Duration::from_millis(600), "{:?}", started.elapsed());
     }
 
     #[tokio::test]

@@ -332,14 +332,10 @@ impl CheckDefinition {
             return Ok(CheckKind::Ttl(ttl));
         }
         let mut plan = CheckPlan::from(self.target()?);
-        let interval =
+        plan.interval =
             time("Interval", self.interval.as_ref())?.ok_or("a check needs an Interval")?;
         let default = if self.has_script() { DEFAULT_SCRIPT_TIMEOUT } else { DEFAULT_TIMEOUT };
-        let timeout = time("Timeout", self.timeout.as_ref())?.unwrap_or(default);
-        // Add the timeout to the interval. Consul measures the interval from the start of one check
-        // to the start of the next, whereas chisme measures it to the end of the next.
-        plan.interval = (interval + timeout.min(interval)).min(duration::MAX);
-        plan.timeout = Some(timeout);
+        plan.timeout = Some(time("Timeout", self.timeout.as_ref())?.unwrap_or(default));
         // Like Consul, ignore the HTTP options unless this is an HTTP check. Some clients send them
         // with every type of check.
         if matches!(plan.target, CheckTarget::Http(_)) {
@@ -422,6 +418,8 @@ mod tests {
             [&checks[0].definition.id, &checks[1].definition.id],
             ["service:web-1:1", "beat"]
         );
+        let CheckKind::Probe(plan) = &checks[0].definition.kind else { panic!("an HTTP check") };
+        assert_eq!((plan.interval, plan.timeout), (Duration::from_secs(1), Some(DEFAULT_TIMEOUT)));
         assert_eq!(checks[1].definition.kind, CheckKind::Ttl(Duration::from_secs(5)));
     }
 

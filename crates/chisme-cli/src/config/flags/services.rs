@@ -122,11 +122,11 @@ pub(crate) struct CheckArgs {
     /// sees only a closed port.
     #[arg(long, value_name = "CHECK")]
     check: Vec<CheckTarget>,
-    /// Time within which a check that fails or gets no response takes the service out.
-    #[arg(long, value_name = "TIME", default_value = "2s", requires = "check")]
+    /// Time between two health checks.
+    #[arg(long, value_name = "TIME", default_value = "1s", requires = "check")]
     #[arg(value_parser = values::duration)]
     interval: Duration,
-    /// Timeout for a single health check. [default: half of --interval, and at most 10s]
+    /// Timeout for a single health check. [default: --interval, but at least 1s and at most 10s]
     #[arg(long, value_name = "TIME", requires = "check", value_parser = values::duration)]
     check_timeout: Option<Duration>,
     /// Skip certificate verification in https checks. By default the certificate must be trusted by
