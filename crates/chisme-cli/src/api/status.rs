@@ -85,16 +85,10 @@ pub(crate) struct StatusReport {
     pub(crate) rejections: BTreeMap<String, u64>,
     /// The current problems, as human-readable text. They begin with the failing checks of this
     /// node's services, whose output is included only on the Unix socket.
-    #[serde(default)]
-    #[cfg_attr(test, schema(required))]
     pub(crate) problems: Vec<String>,
     /// How many of the problems describe failing checks.
-    #[serde(default)]
-    #[cfg_attr(test, schema(required))]
     pub(crate) check_problems: usize,
     /// One sentence for each of this node's `port` checks that cannot detect a hang.
-    #[serde(default)]
-    #[cfg_attr(test, schema(required))]
     pub(crate) blind_checks: Vec<String>,
     /// The notices for the operator, oldest first.
     pub(crate) notices: Vec<Notice>,

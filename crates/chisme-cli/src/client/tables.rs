@@ -153,7 +153,8 @@ mod tests {
     #[test]
     fn table_has_line_per_member() {
         let json = r#"{"name":"n2@a","state":"down","addrs":["10.0.0.7:4747"],"family":"ipv4",
-            "since":"2026-11-23T15:00:00Z","session":"1","local":false,"rtt_us":1250}"#;
+            "since":"2026-11-23T15:00:00Z","session":"1","local":false,"rtt_us":1250,
+            "busy":false,"tags":{},"services":[]}"#;
         let down: crate::api::json::Member = serde_json::from_str(json).expect("well-formed");
         let down = Member::try_from(down).expect("valid");
         let mut local = down.clone();

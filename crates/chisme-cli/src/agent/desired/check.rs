@@ -69,23 +69,20 @@ pub(crate) struct CheckResult {
     pub(crate) health: Health,
     /// Why the check is not passing, in the agent's words, such as `HTTP status 500`. This is
     /// gossiped to all members.
-    #[serde(default)]
     pub(crate) reason: String,
     /// What the script, the response body or the heartbeat said when the check stopped passing.
     /// This may contain secrets, so it is only logged, and shown to clients that may write.
     pub(crate) output: String,
     /// The address to publish if the service does not listen on all of its node's addresses.
     pub(crate) address: Option<IpAddr>,
-    #[serde(default)]
     pub(crate) reaction: Reaction,
 }
 
 /// Whether a server reacts to the connections of a `port` check. Other checks leave it unknown.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Reaction {
     /// The server has not reacted so far, so the check cannot detect that it hangs.
-    #[default]
     Unknown,
     Reacts,
     /// The server has reacted before, and is now too busy or hung.
@@ -113,7 +110,6 @@ pub(crate) struct Check {
     #[serde(serialize_with = "serialize_result")]
     pub(crate) result: CheckResult,
     /// Whether the check comes from one of Consul's files in the configuration directory.
-    #[serde(default)]
     pub(super) is_from_file: bool,
     /// The output of the latest run or heartbeat. It often contains a timestamp, so a change alone
     /// does not trigger a save or a broadcast.
@@ -187,12 +183,10 @@ impl CheckResult {
     }
 }
 
-/// Serializes `Presumed` as `Starting` so that a restored service has to pass a real check. The
-/// previous release must be able to read the file, and does not know `Outdated`.
+/// Serializes `Presumed` as `Starting` so that a restored service has to pass a real check.
 fn serialize_result<S: Serializer>(result: &CheckResult, to: S) -> Result<S::Ok, S::Error> {
     match result.health {
         Health::Presumed => CheckResult::new(Health::Starting, "").serialize(to),
-        Health::Outdated => CheckResult::new(Health::Critical, NO_RESULT).serialize(to),
         _ => result.serialize(to),
     }
 }

@@ -5,6 +5,9 @@
 //! entries. Entries are separated by blank lines so that one corrupt newline cannot merge them.
 //!
 //! Loading fails closed: a lost check or drain is replaced by a critical check.
+//!
+//! Later 0.1.x releases must read what this one saves, so give each new field a `serde` default.
+//! The tests load `state_of_0_1.txt` to check that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;

@@ -35,7 +35,6 @@ pub(super) struct LocalService {
     pub(super) checks: Checks,
     /// Whether a candidacy has named the service since it was registered. This is saved, because a
     /// restarted agent must not offer a leader's program that has lost its term.
-    #[serde(default)]
     pub(super) is_of_leader: bool,
 }
 

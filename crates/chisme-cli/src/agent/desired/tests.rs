@@ -413,6 +413,16 @@ impl Host {
     }
 }
 
+/// Do not rewrite the recorded file: it stands for those on the disks of users.
+#[test]
+fn state_file_of_release_0_1_can_be_read() {
+    let (host, lost) = Host::restarted(include_bytes!("state_of_0_1.txt"));
+    assert_eq!(lost, [""; 0]);
+    let expected = ["checked failing", "file draining", "leased paused", "plain running"];
+    assert_eq!(host.services(), expected);
+    assert_eq!(host.state.tags()["zone"], "a");
+}
+
 /// Corrupts the first line that contains `text`.
 fn damage(file: &[u8], text: &str) -> Vec<u8> {
     let file = str::from_utf8(file).expect("text");

@@ -29,8 +29,6 @@ pub(crate) struct Member {
     pub(crate) state: String,
     /// Whether the member is suspect while its host's kernel still responds, which means that its
     /// process is frozen.
-    #[serde(default)]
-    #[cfg_attr(test, schema(required))]
     pub(crate) busy: bool,
     /// Whether the member is listed as left because an operator removed it. Present only if true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -79,12 +77,8 @@ pub(crate) struct Member {
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) maintenance: Option<String>,
     /// The member's tags. A member that is down or has left keeps its last tags for a while.
-    #[serde(default)]
-    #[cfg_attr(test, schema(required))]
     pub(crate) tags: BTreeMap<String, String>,
     /// The member's services, sorted by id.
-    #[serde(default)]
-    #[cfg_attr(test, schema(required))]
     pub(crate) services: Vec<Service>,
 }
 
@@ -95,8 +89,6 @@ pub(crate) struct Service {
     /// The service name.
     pub(crate) name: String,
     /// The service id, unique on its member. Defaults to the name.
-    #[serde(default)]
-    #[cfg_attr(test, schema(required))]
     pub(crate) id: String,
     /// The service's own IP address or host name. Absent if the service uses its member's
     /// addresses.
@@ -108,16 +100,10 @@ pub(crate) struct Service {
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) node_addresses: Option<String>,
     /// The service's tags.
-    #[serde(default)]
-    #[cfg_attr(test, schema(required))]
     pub(crate) tags: Vec<String>,
     /// The service version. Free text, may be empty.
-    #[serde(default)]
-    #[cfg_attr(test, schema(required))]
     pub(crate) version: String,
     /// The service port, or 0 if it has none.
-    #[serde(default)]
-    #[cfg_attr(test, schema(required))]
     pub(crate) port: u16,
     /// `starting`, `running`, `draining`, `paused`, `failing` or `warning`.
     #[cfg_attr(test, schema(schema_with = schema::service_status))]
@@ -130,8 +116,6 @@ pub(crate) struct Service {
     /// The service's weight in weighted selection.
     pub(crate) weight: u16,
     /// Free-form key-value metadata.
-    #[serde(default)]
-    #[cfg_attr(test, schema(required))]
     pub(crate) metadata: BTreeMap<String, String>,
     /// Whether its agent has neither a health check nor a lease for the service, and so would not
     /// notice that it has stopped. Present only if true.
@@ -287,15 +271,13 @@ impl TryFrom<Service> for chisme_proto::Service {
     /// Fails if the status is not valid.
     fn try_from(json: Service) -> Result<Self, RecordError> {
         let mut service = Self::new(&json.name, json.port)
+            .with_id(&json.id)
             .with_version(&json.version)
             .with_status(json.status.parse().map_err(RecordError::Status)?)
             .with_weight(json.weight)
             .with_address(&json.address)
             .with_tags(json.tags);
         service.metadata_mut().extend(json.metadata);
-        if !json.id.is_empty() {
-            service = service.with_id(&json.id);
-        }
         if let Some(Ok(addresses)) = json.node_addresses.map(|text| text.parse()) {
             service = with_location(service, Location::Node(addresses));
         }
@@ -384,8 +366,6 @@ mod tests {
                 + r#""status":"running","weight":3,"metadata":{}}]}"#
         );
         assert_eq!(parse(&json).expect("valid"), member);
-        let older = json.replace(r#""busy":false,"#, "");
-        assert_eq!(parse(&older).expect("valid"), member);
         // Clear the record, because an instance's JSON omits the member's tags and services.
         member.set_record(Arc::default());
         let instance = chisme::Instance::new(member, billing);

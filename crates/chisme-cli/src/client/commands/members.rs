@@ -62,7 +62,7 @@ pub(crate) async fn forget_all(agent: &Client, down_for: Duration) -> anyhow::Re
     let mut down = agent.members().await?;
     down.retain(|member| member.state == MemberState::Down);
     if down.is_empty() {
-        complain("this agent lists no member as down: if an older agent does, run this there");
+        complain("this agent lists no member as down: if another agent does, run this there");
     }
     let mut kept = 0;
     for member in down {

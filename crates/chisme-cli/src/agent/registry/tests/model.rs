@@ -195,13 +195,9 @@ impl Model {
 
     /// Models loading an outdated state file, which makes all passing checks critical.
     pub(super) fn forget_results(&mut self) {
-        self.fail_checks_with(&[Health::Passing, Health::Warning]);
-    }
-
-    fn fail_checks_with(&mut self, results: &[Health]) {
         let probes = self.services.values_mut().filter_map(|service| service.probe.as_mut());
         for health in probes.chain(self.ttls.values_mut().map(|(health, _)| health)) {
-            if results.contains(health) {
+            if matches!(health, Health::Passing | Health::Warning) {
                 *health = Health::Critical;
             }
         }
@@ -221,7 +217,6 @@ impl Model {
 
     pub(super) fn restart(&mut self, file: &File) {
         self.is_leaving = false;
-        self.fail_checks_with(&[Health::Outdated]);
         let paused = self.paused();
         self.reload(file);
         for (_, left) in self.ttls.values_mut() {
