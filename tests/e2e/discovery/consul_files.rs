@@ -43,6 +43,30 @@ fn check_beside_a_service_runs_its_script_and_follows_reloads() {
 }
 
 #[test]
+fn service_in_a_file_keeps_the_fields_that_only_consul_has() {
+    let fixture = AgentFixture::new();
+    let config = temp_dir();
+    let write = |port: u16| {
+        let tagged = json!({ "wan": { "address": "192.0.2.7", "port": port } });
+        let service = json!({
+            "name": "web", "port": 80, "tagged_addresses": tagged, "enable_tag_override": true,
+        });
+        write_private(&config.path().join("web.json"), &json!({ "service": service }).to_string());
+    };
+    write(443);
+    let agent = fixture.start(&["--config", config.path().to_str().expect("valid UTF-8")]);
+    let api = Api::of(fixture.path());
+    let consul = || api.get("/v1/agent/services").json()["web"].clone();
+    assert_eq!(consul()["TaggedAddresses"]["wan"]["Port"], 443);
+    assert_eq!(consul()["EnableTagOverride"], true);
+    assert_eq!(api.get("/v1/instances/web").json()[0]["service"]["node_addresses"], "first");
+
+    write(8443);
+    agent.run(&["reload"]).expect_success();
+    assert_eq!(consul()["TaggedAddresses"]["wan"]["Port"], 8443);
+}
+
+#[test]
 fn node_check_that_a_reload_adds_takes_nothing_out_before_its_first_result() {
     let fixture = AgentFixture::new();
     let config = temp_dir();

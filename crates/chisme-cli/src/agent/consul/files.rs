@@ -6,13 +6,13 @@ use chisme_proto::Record;
 use chisme_terminal::UsageError;
 
 use super::definition::{CheckDefinition, Origin, ServiceDefinition, parse};
-use crate::agent::desired::change::{NewCheck, Scope};
+use crate::agent::desired::change::{ConfiguredService, NewCheck, Scope};
 use crate::api::services::ServiceSpec;
 use crate::config::consul_file::ConsulFile;
 
 /// The services of all configuration files, and the checks of Consul's files.
 pub(crate) struct Definitions {
-    pub(crate) services: BTreeMap<String, ServiceSpec>,
+    pub(crate) services: BTreeMap<String, ConfiguredService>,
     pub(crate) checks: Vec<(Scope, NewCheck)>,
 }
 
@@ -22,10 +22,13 @@ impl Definitions {
     /// # Errors
     /// Names the first file with an invalid definition.
     pub(crate) fn new(
-        services: BTreeMap<String, ServiceSpec>,
+        services: &BTreeMap<String, ServiceSpec>,
         files: &[ConsulFile],
     ) -> Result<Self, UsageError> {
-        let mut all = Self { services, checks: Vec::new() };
+        let mut all = Self { services: BTreeMap::new(), checks: Vec::new() };
+        for (id, spec) in services {
+            all.services.insert(id.clone(), ConfiguredService::new(id, spec));
+        }
         // A check may come before its service, so read all services first.
         for add in [Self::add_services, Self::add_checks] {
             for file in files {
@@ -44,7 +47,8 @@ impl Definitions {
             let id = service.id().to_owned();
             let alone = Record::default().with_service(service.clone());
             alone.check().map_err(|problem| problem.to_string())?;
-            if self.services.insert(id.clone(), ServiceSpec::of(&service)).is_some() {
+            let configured = ConfiguredService { definition: service, plans: Vec::new() };
+            if self.services.insert(id.clone(), configured).is_some() {
                 return Err(format!("the service ID `{id}` is defined twice: keep one"));
             }
             for check in checks {

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use chisme::{Service, ServiceStatus};
 use chisme_proto::RecordError;
+use serde::{Deserialize, Serialize};
 
 use super::check::{CheckDefinition, Health};
+use crate::api::health_check::CheckPlan;
 use crate::api::services::{ServiceSpec, TagChanges};
 
 /// The maximum number of health checks per agent.
@@ -22,7 +24,7 @@ pub(crate) enum Change {
     Configure {
         tags: BTreeMap<String, String>,
         /// The configured services, keyed by ID.
-        services: BTreeMap<String, ServiceSpec>,
+        services: BTreeMap<String, ConfiguredService>,
         /// The checks in Consul's files.
         checks: Vec<(Scope, NewCheck)>,
     },
@@ -145,6 +147,21 @@ pub(crate) enum Refusal {
     /// The service is not registered, or the record would be invalid or too large.
     #[error(transparent)]
     Record(#[from] RecordError),
+}
+
+/// A service as a configuration file defines it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ConfiguredService {
+    #[serde(with = "super::saved_service")]
+    pub(crate) definition: Service,
+    /// The checks in a TOML file. Those in Consul's files have IDs, and are configured separately.
+    pub(crate) plans: Vec<CheckPlan>,
+}
+
+impl ConfiguredService {
+    pub(crate) fn new(id: &str, spec: &ServiceSpec) -> Self {
+        Self { definition: spec.service(id), plans: spec.plans() }
+    }
 }
 
 impl Scope {

@@ -6,13 +6,15 @@ use std::sync::Arc;
 use chisme::{Service, ServiceStatus};
 use chisme_proto::Record;
 
-use super::change::{Change, MAX_CHECKS, NewCheck, OtherChecks, Refusal, Scope, StatusLifetime};
+use super::change::{
+    Change, ConfiguredService, MAX_CHECKS, NewCheck, OtherChecks, Refusal, Scope, StatusLifetime,
+};
 use super::check::{Check, CheckDefinition, CheckKind, CheckResult, Health};
 use super::service::{Checks, LocalService, NewProbes, Registration, Source, endpoint};
 use super::state::{DesiredState, Phase};
 use super::step::{Revision, Step};
 use crate::api::health_check::CheckPlan;
-use crate::api::services::{ServiceSpec, TagChanges};
+use crate::api::services::TagChanges;
 
 impl DesiredState {
     /// Applies a change and returns the revision that must be saved to make it durable. On error,
@@ -82,17 +84,17 @@ impl DesiredState {
         self.configured_tags = tags;
     }
 
-    fn configure_services(&mut self, services: BTreeMap<String, ServiceSpec>, step: Step) {
+    fn configure_services(&mut self, services: BTreeMap<String, ConfiguredService>, step: Step) {
         let new_probes = self.new_probes();
         for (id, service) in &mut self.services {
             if service.configured.is_some() && !services.contains_key(id) {
                 Arc::make_mut(service).unconfigure();
             }
         }
-        for (id, spec) in services {
+        for (id, configured) in services {
             let service = self.entry(&id);
-            if service.configured.as_ref() != Some(&spec) {
-                service.configure(&id, spec, new_probes, step);
+            if service.configured.as_ref() != Some(&configured) {
+                service.configure(configured, new_probes, step);
             }
         }
     }

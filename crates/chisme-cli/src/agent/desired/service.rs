@@ -12,12 +12,11 @@ use chisme::{Service, ServiceStatus};
 use chisme_proto::{Location, location};
 use serde::{Deserialize, Serialize};
 
-use super::change::{MAX_LEASES, Refusal, StatusLifetime};
+use super::change::{ConfiguredService, MAX_LEASES, Refusal, StatusLifetime};
 use super::check::{Check, CheckDefinition, CheckKind, CheckResult, Health};
 use super::step::{Revision, RunTime, Step};
 use crate::api::formats::{as_text, duration};
 use crate::api::health_check::CheckPlan;
-use crate::api::services::ServiceSpec;
 
 /// Health checks, keyed by ID.
 pub(super) type Checks = BTreeMap<String, Check>;
@@ -27,7 +26,7 @@ pub(super) type Checks = BTreeMap<String, Check>;
 pub(super) struct LocalService {
     /// The definition from the last applied configuration file. Kept after deregistration so that a
     /// reload does not bring the service back.
-    pub(super) configured: Option<ServiceSpec>,
+    pub(super) configured: Option<ConfiguredService>,
     /// The current registrations, oldest first. There can be several only if all of them are
     /// leased.
     pub(super) registrations: Vec<Registration>,
@@ -131,28 +130,28 @@ impl LocalService {
     /// Applies a new or changed definition from the configuration file.
     pub(super) fn configure(
         &mut self,
-        id: &str,
-        spec: ServiceSpec,
+        configured: ConfiguredService,
         new_probes: NewProbes,
         step: Step,
     ) {
-        let mut new = Registration::new(Source::File, spec.service(id), spec.plans(), step);
+        let ConfiguredService { definition, plans } = configured.clone();
+        let mut new = Registration::new(Source::File, definition, plans, step);
         if let Some(old) = self.active() {
             new.inherit_results(old, new_probes, step);
             let status_before = match &self.configured {
-                Some(configured) => configured.status,
+                Some(before) => before.definition.status(),
                 // The previous configuration file did not define this service, so use the status
                 // that it was registered with at runtime.
                 None => old.definition.status(),
             };
             // Preserve a runtime status such as a drain, unless the file changes the status.
-            if spec.status == status_before {
+            if new.definition.status() == status_before {
                 new.status = old.status;
                 new.status_until_restart = old.status_until_restart;
             }
         }
         self.registrations = vec![new];
-        self.configured = Some(spec);
+        self.configured = Some(configured);
     }
 
     /// Handles the service's removal from the configuration file. The service stays registered if a

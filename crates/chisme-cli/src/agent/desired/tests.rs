@@ -9,7 +9,8 @@ use chisme_proto::agent_details;
 use serde_json::{Value, json};
 
 use super::change::{
-    Change, MAX_CHECKS, MAX_LEASES, NewCheck, OtherChecks, Refusal, Scope, StatusLifetime,
+    Change, ConfiguredService, MAX_CHECKS, MAX_LEASES, NewCheck, OtherChecks, Refusal, Scope,
+    StatusLifetime,
 };
 use super::check::{CheckDefinition, CheckKind, CheckResult, Health};
 use super::state::DesiredState;
@@ -36,7 +37,7 @@ impl Host {
     fn restarted(saved: &[u8]) -> (Self, Vec<String>) {
         let loaded = DesiredState::from_file(saved);
         let mut host = Self { state: loaded.state, ..Self::default() };
-        let services = [("file".to_owned(), spec(json!({ "port": 1 })))].into();
+        let services = configured("file", json!({ "port": 1 }));
         host.apply(Change::Configure { tags: BTreeMap::new(), services, checks: Vec::new() });
         host.state.start();
         (host, loaded.lost)
@@ -137,6 +138,10 @@ fn end_of_maintenance_repeats_the_probes_of_the_node_but_keeps_its_heartbeats() 
     assert_eq!(host.services(), ["web starting"]);
     host.report("exec:df", Health::Passing);
     assert_eq!(host.services(), ["web running"]);
+}
+
+fn configured(id: &str, body: Value) -> BTreeMap<String, ConfiguredService> {
+    [(id.to_owned(), ConfiguredService::new(id, &spec(body)))].into()
 }
 
 fn spec(body: Value) -> ServiceSpec {
@@ -256,12 +261,8 @@ fn service_fails_if_another_service_reuses_its_check_id() {
 #[test]
 fn consul_registration_keeps_configured_checks() {
     let mut host = Host::new();
-    let web = spec(json!({ "port": 80, "check": { "target": "port" } }));
-    host.apply(Change::Configure {
-        checks: Vec::new(),
-        tags: BTreeMap::new(),
-        services: [("web".to_owned(), web)].into(),
-    });
+    let services = configured("web", json!({ "port": 80, "check": { "target": "port" } }));
+    host.apply(Change::Configure { tags: BTreeMap::new(), services, checks: Vec::new() });
     host.apply(with_check("web", 80, ttl_check("beat", Health::Passing)));
     assert_eq!(host.services(), ["web starting"]);
 }
@@ -400,7 +401,7 @@ impl Host {
     /// running and one paused.
     fn with_everything() -> Self {
         let mut host = Self::new();
-        let services = [("file".to_owned(), spec(json!({ "port": 1 })))].into();
+        let services = configured("file", json!({ "port": 1 }));
         host.apply(Change::Configure { tags: BTreeMap::new(), services, checks: Vec::new() });
         host.set_status("file", ServiceStatus::Draining);
         host.apply(Change::ReplaceTags([("zone".to_owned(), "a".to_owned())].into()));

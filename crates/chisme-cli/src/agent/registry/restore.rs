@@ -32,7 +32,7 @@ pub(crate) struct Restored {
 pub(crate) fn configuration(settings: &Settings) -> Result<Change, UsageError> {
     let path = &settings.sources.config.path;
     let Definitions { services, checks } =
-        Definitions::new(settings.services.clone(), &settings.sources.config.consul_files)?;
+        Definitions::new(&settings.services, &settings.sources.config.consul_files)?;
     let change = Change::Configure { tags: settings.tags.clone(), services, checks };
     match DesiredState::default().apply(change.clone(), RunTime::default()) {
         Ok(_) => Ok(change),

@@ -21,7 +21,9 @@ use self::strategies::an_action;
 use super::files::StateFiles;
 use super::restore::restore;
 use super::store::{SaveError, Store};
-use crate::agent::desired::change::{Change, NewCheck, OtherChecks, Scope, StatusLifetime};
+use crate::agent::desired::change::{
+    Change, ConfiguredService, NewCheck, OtherChecks, Scope, StatusLifetime,
+};
 use crate::agent::desired::check::{CheckDefinition, CheckKind, CheckResult, Health};
 use crate::agent::desired::state::{Departure, DesiredState};
 use crate::agent::desired::step::{Revision, RunTime};
@@ -355,7 +357,7 @@ fn change(request: &Request) -> Change {
             let tags = file.zone.map(|zone| ("zone".to_owned(), zone.to_string()));
             let mut services = BTreeMap::new();
             for (&id, &definition) in &file.services {
-                services.insert(id.to_owned(), spec(id, definition));
+                services.insert(id.to_owned(), ConfiguredService::new(id, &spec(id, definition)));
             }
             Change::Configure { tags: tags.into_iter().collect(), services, checks: Vec::new() }
         }
