@@ -96,7 +96,8 @@ impl<'de, C> BorrowDecode<'de, C> for Location {
     ) -> Result<Self, DecodeError> {
         let variant = u8::borrow_decode(decoder)?;
         if variant == OWN_ADDRESS {
-            return String::borrow_decode(decoder).map(Self::Own);
+            // A caller that took a wildcard for an address would dial its own host.
+            return Ok(Self::of_address(&String::borrow_decode(decoder)?));
         }
         NodeAddresses::from_u8(variant).map(Self::Node).ok_or(DecodeError::Other("not a location"))
     }

@@ -352,7 +352,8 @@ fn hello_ack_is_shorter_than_hello() {
     let longest = name(&format!("n@{}", "h".repeat(253)));
     let mut endpoints = Endpoints::one(addr("10.0.0.7:4747"));
     endpoints.set(addr("[2001:db8::7]:4747"));
-    let sender = Sender { name: longest.clone(), endpoints, incarnation: u16::MAX, ..sender() };
+    let flags = Flags { max_freeze: MaxFreeze::from_steps(u16::MAX), ..Flags::default() };
+    let sender = Sender { name: longest.clone(), endpoints, incarnation: u16::MAX, flags };
     let ack = HelloAck {
         nonce: Nonce(u64::MAX),
         versions: VersionRange { min: 255, max: 255 },
@@ -363,7 +364,7 @@ fn hello_ack_is_shorter_than_hello() {
     };
     let receiver = Session::from_u64(1);
     let largest = seal(&sender, receiver, &Body::HelloAck(ack));
-    assert_eq!(largest.len(), 402);
+    assert_eq!(largest.len(), 404);
 
     let to = addr("10.0.0.9:4747");
     let small = Hello { versions: VERSIONS, nonce: NONCE, to, wanted_name: None, sent_at: SENT_AT };

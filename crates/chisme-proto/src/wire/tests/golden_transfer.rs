@@ -84,6 +84,14 @@ fn service_locations() {
 }
 
 #[test]
+fn wildcard_is_not_read_as_an_address_of_its_own() {
+    let service = Service { location: Location::Own("0.0.0.0".to_owned()), ..web() };
+    let read = read_record(&record_to_bytes(&Record::default().with_service(service), None));
+    let location = &read.expect("a record").services["web"].location;
+    assert_eq!(*location, Location::Node(NodeAddresses::Ipv4));
+}
+
+#[test]
 fn later_release_can_add_a_field_and_a_flag_to_a_service() {
     let record = Record::default().with_service(web()).with_service(web().with_id("web-2"));
     let mut bytes = record_to_bytes(&record, None);
