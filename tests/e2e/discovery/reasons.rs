@@ -43,6 +43,18 @@ fn other_hosts_show_the_reason_for_maintenance() {
 }
 
 #[test]
+fn service_on_a_missing_ip_family_says_so() {
+    let loopback = Loopback::new();
+    let (agent, api) = agent(&loopback, 1, &[]);
+    let service = json!({ "port": 80, "address": "::", "check": { "target": "port" } });
+    put(&agent, "/v1/services/web", &service);
+    until("the reason names the IP family", || {
+        let reason = &api.get("/v1/services").json()[0]["service"]["reason"];
+        reason == "this node has no address of the service's IP family"
+    });
+}
+
+#[test]
 fn status_begins_with_a_failing_service_and_keeps_its_output_local() {
     let loopback = Loopback::new();
     let (agent, public) = agent(&loopback, 1, &[]);

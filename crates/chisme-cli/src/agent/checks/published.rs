@@ -102,7 +102,8 @@ impl PublishedPort {
                 Ok(Connected { stream, address: Some(family) })
             }
             (None, Some(failure)) => self.try_loopback(&instance, failure, dialer).await,
-            (None, None) => Err("the service has no port".into()),
+            (None, None) if self.service.port() == 0 => Err("the service has no port".into()),
+            (None, None) => Err("this node has no address of the service's IP family".into()),
         }
     }
 
