@@ -4,6 +4,7 @@ use chisme::{Member, MemberState, Reachability};
 use chisme_terminal::{Cell, Colour};
 
 use crate::api::events::EventKind;
+
 /// Returns a table cell with a member's state. The cell also notes if the member is busy or
 /// unreachable, or if its record is unknown.
 pub(crate) fn member_state(member: &Member) -> Cell {

@@ -337,9 +337,9 @@ async fn read_first_bytes(stream: &mut Connection) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use chisme_proto::variants;
     use std::io::Read;
 
+    use chisme_proto::variants;
     use socket2::{Domain, Socket, Type};
     use tokio::net::TcpListener;
     use tokio::sync::oneshot::error::TryRecvError;

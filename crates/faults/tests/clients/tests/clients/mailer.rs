@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use anyhow::Result;
-use chisme::{Quorum, Cluster, Leader};
+use chisme::{Cluster, Leader, Quorum};
 use chisme_faults::{Search, Simulation, cookie};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;

@@ -12,8 +12,8 @@ mod store;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
 
-use chisme_libc as _;
 use chisme_faults::{Fault, Search, Simulation, replay};
+use chisme_libc as _;
 
 /// The environment variable that tells a test that it runs in a program of its own.
 const ALONE: &str = "CHISME_TEST_ALONE";

@@ -7,7 +7,7 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use chisme::{Quorum, Cluster, Cookie, Member, Service, select};
+use chisme::{Cluster, Cookie, Member, Quorum, Service, select};
 
 const NODES: usize = 10;
 const INSTANCES_PER_NODE: usize = 100;
