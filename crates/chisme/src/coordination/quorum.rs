@@ -31,8 +31,8 @@ impl Quorum {
     /// Creates the settings for at most `bound` participants that run at once, including extra
     /// ones during a rollout.
     ///
-    /// A holder needs votes from a majority of that number: 2 of 3, or 3 of 4 or 5. So only one side
-    /// of a network partition can have a holder.
+    /// A holder needs votes from a majority of that number: 2 of 3, or 3 of 4 or 5. So only one
+    /// side of a network partition can have a holder.
     ///
     /// The bound is from 2 to [`MAX_CANDIDATES`](crate::MAX_CANDIDATES) for a job, and to
     /// [`MAX_OWNERS`](crate::MAX_OWNERS) for keys. The call that takes the quorum refuses other
