@@ -81,6 +81,22 @@ fn survivor_of_a_pair_leads_as_soon_as_it_is_alone() {
     expect_at_most("no leader after the other of a pair is down", &delays, millis(20));
 }
 
+/// Two pairs of replicas are far apart, so each pair votes for its own candidate. When a replica
+/// stops, two votes become a majority. The lab checks that there are never two leaders.
+#[test]
+fn replica_that_stops_during_an_election_takes_its_vote_along() {
+    for_seeds(40, async |seed| {
+        let mut lab = Lab::of(seed, 4, &Spec::candidate(QUORUM)).await;
+        sleep(secs(1)).await;
+        lab.network.delay(&["a", "d"], &["b", "c"], millis(100));
+        // The first campaigns are under way one lease and one round trip after the start.
+        sleep(millis(1_750 + seed % 3 * 30)).await;
+        lab.end("d", End::Graceful).await;
+        lab.wait_for_leader().await;
+        sleep(secs(3)).await;
+    });
+}
+
 #[test]
 fn leader_of_a_pair_stays_while_the_other_replica_is_replaced() {
     let gaps = for_seeds(3, async |seed| {

@@ -281,6 +281,10 @@ impl Election {
         }
     }
 
+    pub(super) fn retain_votes_of(&mut self, voters: &[NameHash]) {
+        self.votes.retain(|voter, _| voters.contains(voter));
+    }
+
     /// Returns whether this candidate is polling or campaigning.
     pub(super) const fn awaits_majority(&self) -> bool {
         matches!(self.state, State::Polling | State::Campaigning { .. })
