@@ -87,6 +87,7 @@ pub(super) const fn errno_of(kind: ErrorKind) -> c_int {
         ErrorKind::ConnectionRefused => libc::ECONNREFUSED,
         ErrorKind::ConnectionReset => libc::ECONNRESET,
         ErrorKind::InvalidInput => libc::EINVAL,
+        ErrorKind::NetworkUnreachable => libc::ENETUNREACH,
         ErrorKind::NotConnected => libc::ENOTCONN,
         ErrorKind::PermissionDenied => libc::EPERM,
         ErrorKind::QuotaExceeded => libc::EMFILE,

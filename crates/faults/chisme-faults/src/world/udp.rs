@@ -20,8 +20,8 @@ pub const BUFFER_BYTES: usize = 212_992;
 /// About what Linux charges a receive buffer for each datagram, besides its payload.
 const OVERHEAD_BYTES: usize = 768;
 
-/// The maximum number of datagrams that are under way. Further ones are lost.
-const MAX_UNDER_WAY: usize = 65_536;
+/// How much can be under way from one host to another. Further datagrams on that link are lost.
+const MAX_LINK_BYTES: usize = 32 * 1024 * 1024;
 
 /// A lossy link delivers one in this many datagrams twice.
 const DUPLICATE_IN: u64 = 10;
@@ -35,6 +35,8 @@ pub(crate) struct Udp {
     /// By the time of arrival, and then in the order of departure.
     in_flight: BTreeMap<(Duration, u64), Packet>,
     departures: u64,
+    /// What is under way on each link, by sender and receiver.
+    link_bytes: BTreeMap<(HostId, HostId), usize>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -171,11 +173,13 @@ impl Udp {
         let socket = self.socket(id)?;
         socket.check_refusal()?;
         let sender = socket.host;
-        if let Some(receiver) = hosts.locate(sender, to)
-            && self.outgoing.len() + self.in_flight.len() < MAX_UNDER_WAY
-        {
-            let content = Content::Data(bytes);
-            self.outgoing.push(Packet { sender, receiver, from, to, sent: now, content });
+        let Some(receiver) = hosts.locate(sender, to) else { return Ok(()) };
+        let packet =
+            Packet { sender, receiver, from, to, sent: now, content: Content::Data(bytes) };
+        let link_bytes = self.link_bytes.entry((sender, receiver)).or_default();
+        if *link_bytes < MAX_LINK_BYTES {
+            *link_bytes += packet.size();
+            self.outgoing.push(packet);
         }
         Ok(())
     }
@@ -218,11 +222,23 @@ impl Udp {
             let packet = first.remove();
             self.arrive(network, packet, now);
         }
+        self.link_bytes.clear();
+        for packet in self.outgoing.iter().chain(self.in_flight.values()) {
+            *self.link_bytes.entry((packet.sender, packet.receiver)).or_default() += packet.size();
+        }
     }
 
     /// Returns the address from which a socket sends to `to`, and binds the socket if necessary.
     fn source(&mut self, hosts: &mut Hosts, id: UdpId, to: SocketAddr) -> io::Result<SocketAddr> {
-        let &mut Socket { host, addr, .. } = self.socket(id)?;
+        let &mut Socket { host, addr, is_v6_only, .. } = self.socket(id)?;
+        if is_v6_only && to.is_ipv4() {
+            return Err(ErrorKind::NetworkUnreachable.into());
+        }
+        // Linux does not let a loopback address leave its host.
+        let is_remote = !to.ip().is_loopback() && hosts.locate(host, to) != Some(host);
+        if is_remote && canonical(addr).ip().is_loopback() {
+            return Err(ErrorKind::InvalidInput.into());
+        }
         if addr.port() == 0 {
             self.bind(hosts, id, addr)?;
         }
@@ -279,6 +295,15 @@ impl Udp {
                 self.depart(network, answer);
             }
             (None, Content::ClosedPort) => {}
+        }
+    }
+}
+
+impl Packet {
+    const fn size(&self) -> usize {
+        match &self.content {
+            Content::Data(bytes) => bytes.len() + OVERHEAD_BYTES,
+            Content::ClosedPort => OVERHEAD_BYTES,
         }
     }
 }

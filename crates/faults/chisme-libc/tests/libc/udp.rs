@@ -106,6 +106,39 @@ fn each_family_can_have_a_socket_of_its_own() {
 }
 
 #[test]
+fn socket_cannot_send_beyond_its_address() {
+    simulate(1, async |_| {
+        let error = bound().await?.send_to(b"x", "10.0.0.77:9").await.expect_err("a remote host");
+        assert_eq!(error.kind(), io::ErrorKind::InvalidInput);
+
+        let v6 = Socket::new(Domain::IPV6, Type::DGRAM, None)?;
+        v6.set_only_v6(true)?;
+        let sent = v6.send_to(b"x", &"127.0.0.1:9".parse::<SocketAddr>()?.into());
+        assert_eq!(sent.expect_err("another family").kind(), io::ErrorKind::NetworkUnreachable);
+        Ok(())
+    });
+}
+
+#[test]
+fn flood_on_one_link_does_not_affect_another() {
+    let system = |sim: &mut Simulation| {
+        sim.dependency("sink", async |_| std::future::pending().await);
+        sim.client("flood", async |_| {
+            let socket = UdpSocket::bind("0.0.0.0:9").await?;
+            socket.connect("sink:9").await?;
+            for _ in 0..70_000 {
+                socket.send(b"x").await?;
+            }
+            let other = UdpSocket::bind("0.0.0.0:10").await?;
+            other.send_to(b"own host", "127.0.0.1:10").await?;
+            assert_eq!(next(&other, 9).await?, b"own host");
+            Ok(())
+        });
+    };
+    replay(system, 1, &[Fault::delay(&["flood"], &["sink"], secs(3))]);
+}
+
+#[test]
 fn automatic_port_is_a_free_one() {
     simulate(1, async |_| {
         let first = UdpSocket::bind("0.0.0.0:0").await?;
