@@ -76,9 +76,9 @@ impl Cause {
         match self {
             Self::Panic(error) | Self::MainPanic(error) => advice_on_panic(&error.message),
             Self::Escape(escape) => Some(escape.advice()),
-            Self::CheckHangs { .. } | Self::ClientHangs { .. } => Some(
-                "A dead host does not close its connections, so each call needs a timeout. A killed process does not release a lock that it shares with others. If the wait is intended, raise `Simulation::recover_within`.",
-            ),
+            Self::CheckHangs { .. } | Self::ClientHangs { .. } => {
+                Some("If the wait is intended, raise `Simulation::recover_within`.")
+            }
             Self::WaitsForThread { .. } => Some(
                 "That thread runs in real time, and simulated time cannot wait for it, so this service cannot run as it is. Use `spawn_blocking` or an async library instead. The SQLite driver of sqlx has such a thread for each connection.",
             ),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::error::Cause;
 use crate::escape::Notice;
-use crate::fault::{Address, Fault};
+use crate::fault::{Address, Effect, Fault, FaultKind};
 use crate::kernel::has_signal_handler;
 use crate::run::Outcome;
 use crate::run::schedule::Begun;
@@ -31,10 +31,14 @@ The usual cause is `tokio::select!`, also in libraries: set RUSTFLAGS=\"--cfg to
 seed it. Other causes are state in a `static`, threads, files, fastrand, ahash and UUID version 7.";
 
 const DEAD_CONNECTION_ADVICE: &str = "\
-A connection can vanish without a reset, as behind a NAT or in a failover, and TCP then needs 15
-minutes or more to notice. Give each call a timeout, and close the connection when it expires. Or set
-TCP keepalive and TCP_USER_TIMEOUT, shorter than the time to recover. If a longer outage is fine, raise
-`Simulation::recover_within`. To look for other bugs first, add `.without(FaultKind::Blackhole)`.";
+A connection can vanish without a reset, as behind a NAT or when a host loses power. TCP then needs
+15 minutes or more to notice. Give each call a timeout, and close the connection when it expires. Or
+set TCP keepalive and TCP_USER_TIMEOUT, shorter than the time to recover. If a longer outage is fine,
+raise `Simulation::recover_within`.";
+
+const HANG_ADVICE: &str = "\
+A fault can swallow a request or its answer, so each call needs a timeout. And a killed process does
+not release a lock that it shares with others.";
 
 /// The notices of several runs, each with the host that has caused it first.
 pub(crate) type Notices = BTreeMap<Notice, String>;
@@ -190,16 +194,28 @@ fn advice(failed: &Outcome, breakdown: &Breakdown) -> Vec<String> {
     );
     let mut remedies = Vec::from_iter(failed.abandoned_lock.clone());
     if let Some((host, peer)) = &failed.dead_connection {
-        remedies.push(format!(
-            "{host} still has a connection to {peer} open, although it is dead.\n{DEAD_CONNECTION_ADVICE}"
-        ));
+        let fact = format!("{host} still has a connection to {peer} open, although it is dead.");
+        remedies.push(format!("{fact}\n{DEAD_CONNECTION_ADVICE}{}", advice_to_leave_out(failed)));
     }
     // The general advice would be to turn the fault off, which hides these bugs.
     if is_outage && !remedies.is_empty() {
         return remedies;
     }
-    let all = [breakdown.cause.advice(), advice_on_faults(failed, breakdown)];
+    let hangs = matches!(breakdown.cause, Cause::CheckHangs { .. } | Cause::ClientHangs { .. });
+    let on_hang = (hangs && !failed.faults.is_empty()).then_some(HANG_ADVICE);
+    let all = [on_hang, breakdown.cause.advice(), advice_on_faults(failed, breakdown)];
     all.into_iter().flatten().map(str::to_owned).collect()
+}
+
+/// Returns a line on how to leave out the fault that has killed a connection, if there is one.
+fn advice_to_leave_out(failed: &Outcome) -> String {
+    let kind = failed.faults.iter().find_map(|begun| match begun.fault.effect {
+        Effect::Blackhole => Some(FaultKind::Blackhole),
+        Effect::PowerOff => Some(FaultKind::PowerOff),
+        _ => None,
+    });
+    let Some(kind) = kind else { return String::new() };
+    format!("\nTo look for other bugs first, add `.without(FaultKind::{kind:?})`.")
 }
 
 /// Returns what to do if a failure may be due to a fault that the user has not expected.

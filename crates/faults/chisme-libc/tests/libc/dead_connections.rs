@@ -125,6 +125,49 @@ fn service_that_has_closed_its_dead_connection_is_not_advised_a_timeout() {
 }
 
 #[test]
+fn spare_connection_of_a_service_that_has_reconnected_is_not_blamed() {
+    let with_another_bug = |sim: &mut Simulation| {
+        sim.dependency("db", database);
+        sim.service("worker", 1, async |_| {
+            let _spare = TcpStream::connect("db:80").await?;
+            loop {
+                _ = work(Guard::Timeout, &Cell::new(0)).await;
+            }
+        });
+        sim.client("audit", async |process| {
+            process.check(async || Err("a message is missing".into())).await;
+            Ok(())
+        });
+    };
+    let report = report_of(|| replay(with_another_bug, 1, &blackhole()));
+    assert!(report.contains("a message is missing") && !report.contains("a timeout"), "{report}");
+}
+
+#[test]
+fn wait_for_a_host_that_has_lost_power_is_reported_with_its_remedies() {
+    let system = |sim: &mut Simulation| {
+        sim.service("db", 1, database);
+        sim.client("subscriber", async |_| {
+            sleep(secs(1)).await;
+            Ok(TcpStream::connect("db:80").await?.read_u8().await.map(drop)?)
+        });
+    };
+    let power_off = Fault::power_off("db-0").at(secs(2)).lasting(secs(1));
+    for fault in [power_off.clone(), power_off.with_new_address()] {
+        let report = report_of(|| replay(system, 1, &[fault]));
+        assert!(report.contains("subscriber still has a connection to"), "{report}");
+        assert!(report.contains("keepalive") && report.contains("FaultKind::PowerOff"), "{report}");
+    }
+}
+
+#[test]
+fn hang_without_a_fault_is_not_blamed_on_the_network() {
+    let system = |sim: &mut Simulation| sim.client("ada", async |_| std::future::pending().await);
+    let report = report_of(|| replay(system, 1, &[]));
+    assert!(report.contains("recover_within") && !report.contains("a timeout"), "{report}");
+}
+
+#[test]
 fn instance_may_find_its_connection_dead_long_after_the_fault() {
     let system = |sim: &mut Simulation| {
         sim.run_for(secs(70));

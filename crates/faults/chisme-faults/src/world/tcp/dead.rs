@@ -30,11 +30,32 @@ impl Tcp {
         sockets.filter(|socket| socket.is_open()).filter_map(|socket| socket.host).collect()
     }
 
-    /// Returns each host that has opened a dead connection and still keeps it, with the address
-    /// that it has called. An idle server keeps its end too, but that is rarely what fails.
+    /// Returns each host that may be waiting on a dead connection which it has opened, with the
+    /// address that it has called. An idle server keeps its end too, but that is rarely what fails.
     pub(crate) fn stuck_callers(&self) -> Vec<(HostId, SocketAddr)> {
-        let open = self.dead().filter(|both| both.client.is_open());
-        open.filter_map(|both| Some((both.client.host?, both.server.addr))).collect()
+        let mut stuck = Vec::new();
+        for connection in self.connections.values() {
+            let Connection { client, server, .. } = connection;
+            let Some(host) = client.host else { continue };
+            if !connection.is_dead_for_client() {
+                continue;
+            }
+            // This is a spare connection in a pool, whose owner has moved on.
+            if client.outbox.is_empty() && self.has_working_connection(host, server.addr) {
+                continue;
+            }
+            stuck.push((host, server.addr));
+        }
+        stuck
+    }
+
+    fn has_working_connection(&self, host: HostId, to: SocketAddr) -> bool {
+        self.connections.values().any(|connection| {
+            let Connection { client, server, .. } = connection;
+            (client.host, server.addr) == (Some(host), to)
+                && client.is_open()
+                && !connection.is_dead_for_client()
+        })
     }
 
     /// Returns whether a server still keeps a connection open whose client cannot use it again.
@@ -48,5 +69,15 @@ impl Tcp {
 
     fn dead(&self) -> impl Iterator<Item = &Connection> {
         self.connections.values().filter(|connection| connection.path == Path::Dead)
+    }
+}
+
+impl Connection {
+    /// Returns whether the client still believes in the connection, although a blackhole has hit it
+    /// or the server's host has forgotten it.
+    fn is_dead_for_client(&self) -> bool {
+        let Self { client, server, path } = self;
+        let is_forgotten = server.has_reset() && server.outbox.is_empty();
+        client.is_open() && !client.readiness().has_eof && (*path == Path::Dead || is_forgotten)
     }
 }
