@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use crate::bridge::{connect, simulate};
 use crate::{URL, millis, report_of, secs};
 
-const KEEPALIVE: &str = "
+pub const KEEPALIVE: &str = "
     alter role app set tcp_keepalives_idle = 10;
     alter role app set tcp_keepalives_interval = 2;
     alter role app set tcp_keepalives_count = 3;

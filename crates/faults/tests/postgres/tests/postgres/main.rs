@@ -2,6 +2,7 @@
 //!
 //! The searches of correct services have `no_false_alarm` in their names.
 
+mod advisory_lock;
 mod bridge;
 mod locks;
 mod overlap;
