@@ -56,6 +56,13 @@ use crate::connections::{Connection, Connections, poll_once};
 /// How long a request waits for the node to become ready. This is gRPC's default connect timeout.
 const READY_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// How long a request may hear nothing on its connection before the channel sends a ping.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long the ping's answer may take. This is longer than the default `max_freeze`, so that a
+/// server keeps its connections through a pause.
+const PING_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// A gRPC channel to all instances of a service. Clones share the connections.
 #[derive(Clone)]
 pub struct ServiceChannel {
@@ -142,12 +149,21 @@ impl Target {
 
 /// Returns a channel to the instances of a service. The connections are not encrypted.
 ///
+/// A connection can vanish while its instance stays up, for example when a firewall forgets it. So
+/// when a request has heard nothing for 10 s, the channel sends an HTTP/2 ping, and reconnects if
+/// that gets no answer within 15 s. Some servers, such as those of grpc-go, allow fewer pings by
+/// default, and end a long silent call. Raise their limit, or use [`channel_with`].
+///
 /// As on any tonic channel, requests need a tokio runtime.
 pub fn channel(cluster: &Cluster, service: &str) -> ServiceChannel {
-    channel_with(cluster, service, |addr| Endpoint::from_shared(format!("http://{addr}")))
+    channel_with(cluster, service, |addr| {
+        let endpoint = Endpoint::from_shared(format!("http://{addr}"))?;
+        Ok(endpoint.http2_keep_alive_interval(PING_INTERVAL).keep_alive_timeout(PING_TIMEOUT))
+    })
 }
 
-/// Like [`channel`], but lets you configure the endpoint for each instance.
+/// Like [`channel`], but lets you configure the endpoint for each instance. The channel then sends
+/// pings only if the endpoint asks for them.
 ///
 /// This example enables TLS, which needs one of tonic's `tls-…` features:
 ///
@@ -160,6 +176,7 @@ pub fn channel(cluster: &Cluster, service: &str) -> ServiceChannel {
 ///     .domain_name("billing.example.com"); // in the certificates of all instances
 /// let channel = chisme_tonic::channel_with(&cluster, "billing", move |addr| {
 ///     let endpoint = Endpoint::from_shared(format!("https://{addr}"))?;
+///     let endpoint = endpoint.http2_keep_alive_interval(Duration::from_secs(10));
 ///     endpoint.timeout(Duration::from_secs(5)).tls_config(tls.clone())
 /// });
 /// # }

@@ -84,6 +84,19 @@ async fn balanced_caller(process: Process) -> chisme_faults::Result {
     Ok(())
 }
 
+/// Gossip still gets through, so the instance stays up, and only the channel can notice.
+#[test]
+fn channel_replaces_a_connection_that_has_vanished() {
+    replay(
+        |sim| {
+            sim.service("stock", 1, stock);
+            sim.client("caller", balanced_caller);
+        },
+        1,
+        &[Fault::blackhole(&["stock-0"], &["caller"]).at(Duration::from_secs(5))],
+    );
+}
+
 /// Sends requests of up to 200 kB through tonic's own channel.
 async fn plain_caller(process: Process) -> chisme_faults::Result {
     let endpoint = Endpoint::from_shared(format!("http://stock-0:{PORT}"))?;
