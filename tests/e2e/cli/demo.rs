@@ -25,7 +25,6 @@ fn demo_shows_a_table_and_a_result_for_each_step() {
     let paragraphs: Vec<&str> = output.split("\n\n").collect();
     let [_introduction, steps @ .., summary] = &paragraphs[..] else { panic!("{output}") };
     let first_rows = [
-        "node1@demo - ? ? ? ?",
         "node1@demo - alive alive alive alive",
         "node1@demo - alive down alive alive",
         "node1@demo - alive alive alive alive",
@@ -36,7 +35,8 @@ fn demo_shows_a_table_and_a_result_for_each_step() {
     assert_eq!(steps.len(), 3 * first_rows.len(), "{output}");
     for (step, first_row) in steps.chunks(3).zip(first_rows) {
         let [title, table, result] = step else { unreachable!("the length was checked") };
-        assert_eq!((title.lines().count(), result.lines().count()), (1, 1), "{output}");
+        let results = result.lines().filter(|line| !line.contains("Process IDs"));
+        assert_eq!((title.lines().count(), results.count()), (1, 1), "{output}");
         let row = table.lines().nth(1).expect("a row after the header");
         assert!(row.split_whitespace().eq(first_row.split(' ')), "{title}\n{table}");
     }

@@ -36,7 +36,6 @@ pub(super) async fn play(env: &mut Environment) -> anyhow::Result<()> {
         "This demo runs five agents on loopback, and a DNS server for {ZONE}.\n\
          Each row of a table shows how one agent sees the others.\n"
     ))?;
-    start(env).await.context("starting the agents")?;
     let formed = form(env).await.context("forming the cluster")?;
     let detected = crash(env).await.context("detecting the crash")?;
     let back = restart(env).await.context("restarting the crashed agent")?;
@@ -57,42 +56,29 @@ pub(super) async fn play(env: &mut Environment) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts five agents whose only seed is a DNS name that has no records yet.
-async fn start(env: &mut Environment) -> anyhow::Result<()> {
-    env.screen
-        .begin_step("1. Five agents start. Their only seed is a DNS name without records.")?;
+async fn form(env: &mut Environment) -> anyhow::Result<f64> {
+    let kinds = if env.net.has_v6 { "SRV, A and AAAA" } else { "SRV and A" };
+    let title = format!("1. Five agents start, and look up {kinds} records.");
+    let step = Step::begin(env, &title).await?;
     let mut pids = Vec::new();
     for n in ALL {
         env.start(n, n)?;
         pids.push(env.agents[n].pid().to_string());
     }
-    env.until(|env| count(env, &EventKind::Ready) == AGENTS).await?;
-    // Wait for each agent's first lookup to fail. The zone apex exists and yields "no data",
-    // whereas the SRV name yields "no such name".
-    until_status(env, |status| {
-        status.seeds.iter().any(|seed| matches!(seed.last.as_str(), "no_such_name" | "no_data"))
-    })
-    .await?;
-    end_step(env, &format!("Each agent is alone. Process IDs: {}.", pids.join(", "))).await
-}
-
-async fn form(env: &mut Environment) -> anyhow::Result<f64> {
-    let kinds = if env.net.has_v6 { "SRV, A and AAAA" } else { "SRV and A" };
-    let title = format!("2. {kinds} records are added. The agents find them on retry.");
-    let step = Step::begin(env, &title).await?;
     env.publish();
     env.until_view(&ALL).await?;
     let took = step.last_event(env);
     // Wait for the lifelines to open. Otherwise the crash in the next step would go undetected
     // until the next probe.
     until_status(env, |status| status.counters.get("lifelines_opened") >= Some(&LIFELINES)).await?;
-    end_step(env, &format!("All five see each other after {}.", short(took))).await?;
+    let result = format!("All five see each other after {}.", short(took));
+    end_step(env, &format!("{result}\n   Process IDs: {}.", pids.join(", "))).await?;
     Ok(took)
 }
 
 async fn crash(env: &mut Environment) -> anyhow::Result<f64> {
     let name = env.agents[VICTIM].name.clone();
-    let title = format!("3. {name} is killed with SIGKILL, without a graceful leave.");
+    let title = format!("2. {name} is killed with SIGKILL, without a graceful leave.");
     let step = Step::begin(env, &title).await?;
     env.agents[VICTIM].kill().await?;
     env.screen.rows[VICTIM].gone = Some("killed");
@@ -107,7 +93,7 @@ async fn crash(env: &mut Environment) -> anyhow::Result<f64> {
 
 async fn restart(env: &mut Environment) -> anyhow::Result<f64> {
     let name = env.agents[VICTIM].name.clone();
-    let title = format!("4. {name} restarts with the same name, at a new address.");
+    let title = format!("3. {name} restarts with the same name, at a new address.");
     let step = Step::begin(env, &title).await?;
     let old = env.agents[VICTIM].addrs[0];
     env.start(VICTIM, MOVED)?;
@@ -121,7 +107,7 @@ async fn restart(env: &mut Environment) -> anyhow::Result<f64> {
 }
 
 async fn partition(env: &mut Environment) -> anyhow::Result<f64> {
-    let title = "5. A network partition separates node1 and node2 from the other three.";
+    let title = "4. A network partition separates node1 and node2 from the other three.";
     let step = Step::begin(env, title).await?;
     let [left, right] = SIDES;
     for (side, other) in [(left, right), (right, left)] {
@@ -144,7 +130,7 @@ async fn partition(env: &mut Environment) -> anyhow::Result<f64> {
 }
 
 async fn heal(env: &mut Environment) -> anyhow::Result<f64> {
-    let title = "6. The partition heals. The agents keep retrying the members that are down.";
+    let title = "5. The partition heals. The agents keep retrying the members that are down.";
     let step = Step::begin(env, title).await?;
     for agent in &env.agents {
         agent.client()?.block(Vec::new()).await?;
@@ -157,7 +143,7 @@ async fn heal(env: &mut Environment) -> anyhow::Result<f64> {
 
 async fn leave(env: &mut Environment) -> anyhow::Result<f64> {
     let name = env.agents[LEAVER].name.clone();
-    let step = Step::begin(env, &format!("7. {name} leaves the cluster gracefully.")).await?;
+    let step = Step::begin(env, &format!("6. {name} leaves the cluster gracefully.")).await?;
     env.agents[LEAVER].client()?.leave().await?;
     env.screen.rows[LEAVER].gone = Some("left");
     env.agents[LEAVER].wait().await?;
@@ -187,10 +173,6 @@ async fn until_status(
         }
     }
     Ok(())
-}
-
-fn count(env: &Environment, kind: &EventKind) -> usize {
-    env.events.iter().filter(|event| event.event == *kind).count()
 }
 
 fn all_but(absent: usize) -> Vec<usize> {
