@@ -440,7 +440,7 @@ function drawRuns() {
     // In a run that has passed, wrong views are only the time that detection takes.
     const hasPassed = saved?.failed === false;
     const wrong = `${views.wrong} ${views.wrong === 1 ? "view is" : "views are"} ${hasPassed ? "catching up" : "incorrect"}`;
-    const text = history.ended ?? (views.wrong ? wrong : "All views are correct");
+    const text = history.ended ?? (views.wrong ? wrong : "Each node knows which members it can reach");
     const line = card.querySelector(".views");
     if (line.textContent !== text) line.textContent = text;
     line.classList.toggle("bad", (views.wrong > 0 && !hasPassed) || history.ended !== null);

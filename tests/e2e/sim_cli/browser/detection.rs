@@ -38,9 +38,9 @@ fn views_are_wrong_until_a_partition_or_its_end_is_detected() {
     for (time, text) in [
         (1.0, "72 views are incorrect"),
         (took + 0.998, " incorrect"),
-        (took + 1.002, "All views are correct"),
+        (took + 1.002, "Each node knows which members it can reach"),
         (20.0, "72 views are incorrect"),
-        (25.0, "All views are correct"),
+        (25.0, "Each node knows which members it can reach"),
     ] {
         seek(&mut all, time);
         all.page.expect(text);
@@ -57,7 +57,7 @@ fn overlapping_one_way_cuts_are_partitions() {
     ]);
     let mut all = Playground::open_at_25_seconds(&faults);
     figure(&mut all, "Partition detected");
-    all.page.expect("All views are correct");
+    all.page.expect("Each node knows which members it can reach");
     seek(&mut all, 2.0);
     all.page.expect("42 views are incorrect");
     all.finish();
@@ -70,7 +70,7 @@ fn bridge_is_not_a_partition_until_its_relay_dies() {
     let mut all = Playground::open(&[bridge]);
     until("the partition has begun", || all.time() > 2.0);
     seek(&mut all, 1.5);
-    all.page.expect("All views are correct");
+    all.page.expect("Each node knows which members it can reach");
     all.press("n0");
     all.press("Kill");
     all.press("Play");
@@ -119,7 +119,7 @@ fn settings_stay_valid_and_survive_sharing() {
     }
     let link = all.page.eval("location.href");
     all.page = Browser::open(Command::new("sh"), link.as_str().expect("a string"));
-    all.page.expect("All views are correct");
+    all.page.expect("Each node knows which members it can reach");
     assert_eq!(all.page.eval(CONTROLS), "4 s,4 s");
     all.finish();
 }

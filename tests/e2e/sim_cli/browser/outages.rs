@@ -32,7 +32,7 @@ fn report_begins_with_figures_and_groups_nodes_by_zone() {
         "partition of zone a, from 10 s for 43 s",
         "of the calls would fail",
         "All 10 runs passed.",
-        "All views are correct",
+        "Each node knows which members it can reach",
         "s without a leader.",
         "All answers are good again",
     ] {

@@ -36,7 +36,7 @@ impl Playground {
         let (server, address) = serve(&[&["nodes.count=8"], settings].concat());
         let page = Browser::open(Command::new("sh"), &address);
         let mut playground = Self { page, _server: Some(server) };
-        playground.page.expect("All views are correct");
+        playground.page.expect("Each node knows which members it can reach");
         playground.set("speed", "5");
         playground.show_options();
         playground

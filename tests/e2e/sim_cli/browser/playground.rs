@@ -64,7 +64,7 @@ fn playground_buttons_inject_faults() {
 #[ignore = "needs Chromium"]
 fn playground_opens_with_four_things_to_try() {
     let mut all = Playground::open_at_25_seconds(&json!([]));
-    all.page.expect("All views are correct");
+    all.page.expect("Each node knows which members it can reach");
     let controls = "[...document.querySelectorAll('button:not(.node), select, input')] \
          .filter(one => one.checkVisibility()).map(one => one.dataset.try ?? one.id).join()";
     assert_eq!(all.page.eval(controls), "kill,power_off,freeze,partition,play,step,speed,scrub");
@@ -407,7 +407,7 @@ fn report_shows_the_history_of_a_run() {
     assert_eq!(page.eval(curves), json!(["66 members down", "66 members up"]));
     page.eval("document.querySelector('#results summary').click()");
     page.expect("chisme-sim replay split-half-heal --seed 1");
-    page.expect("All views are correct");
+    page.expect("Each node knows which members it can reach");
     // A report is read-only: it has no fault controls and ignores their keyboard shortcuts.
     let controls = "[...document.querySelectorAll('button:not(.node), select')] \
          .filter(one => one.checkVisibility()).map(one => one.id).join()";
@@ -418,7 +418,7 @@ fn report_shows_the_history_of_a_run() {
          scrub.dispatchEvent(new Event('input', { bubbles: true })); }",
     );
     page.expect("(partitioned)");
-    page.expect("All views are correct");
+    page.expect("Each node knows which members it can reach");
     page.expect("All nodes have detected the partition");
     page.press_key(" ");
     page.expect("Pause");

@@ -24,7 +24,7 @@ const COMPARED: u64 = 60_000_000;
 fn copied_link_repeats_a_partition_in_the_file_and_natively() {
     let file = built_file();
     let mut first = open_offline(&url_of(&file));
-    first.page.expect("All views are correct");
+    first.page.expect("Each node knows which members it can reach");
     first.set("seed", "7");
     first.set("speed", "5");
     first.press("Split the cluster");
@@ -57,7 +57,7 @@ fn copied_link_repeats_a_partition_in_the_file_and_natively() {
 fn all_playable_scenarios_match_the_native_build() {
     let file = built_file();
     let mut playground = open_offline(&url_of(&file));
-    playground.page.expect("All views are correct");
+    playground.page.expect("Each node knows which members it can reach");
     expose_worker(&mut playground);
     let (_server, address) = serve(&[]);
     let offer = request_natively(&address, "/offer", &Value::Null);
