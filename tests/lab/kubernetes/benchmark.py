@@ -10,7 +10,6 @@ import sys
 import threading
 import time
 from contextlib import contextmanager
-from pathlib import Path
 
 from bench.results import percentile
 from kubernetes import workloads
@@ -164,19 +163,9 @@ def summarize(runs, percent=50):
     return f"{last:.1f} s ({count})" if last < 10 else f"{last:.0f} s ({count})"
 
 
-def write_curve(path, runs):
-    """Writes the median number of requests that had failed so far, ten times per second."""
-    with path.open("w") as file:
-        for step in range(10 * MAX_SECONDS):
-            second = step / 10
-            counts = [sum(sent <= second for sent in times) for times in runs]
-            print(second, percentile(counts, 50), file=file)
-
-
 def main():
     parser = argparse.ArgumentParser(prog="run kubernetes-bench", description=__doc__)
     parser.add_argument("cluster", choices=["default", "tuned"], help="how `kube up` has started it")
-    parser.add_argument("curves", type=Path, help="the folder for the data of the power loss plot")
     parser.add_argument("--runs", type=int, default=3, help="default: 3")
     arguments = parser.parse_args()
 
@@ -203,5 +192,3 @@ def main():
     for (label, fault), runs in samples.items():
         print(f"{label} {fault.__name__} = {summarize(runs)}")
         print(f"{label} {fault.__name__}.max = {summarize(runs, 100)}")
-        if fault is power_loss:
-            write_curve(arguments.curves / label, runs)
