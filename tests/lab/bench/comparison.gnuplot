@@ -2,15 +2,15 @@
 #
 #   gnuplot -c comparison.gnuplot FIGURES     FIGURES has the output of `run bench compare`
 
-# Returns the number of a figure, without its unit.
-figure(name) = real(system(sprintf("sed -n 's/^%s = //p' '%s' | tr -cd '0-9.'", name, ARG1)))
+# Returns the number of a figure, without its unit and its range.
+figure(name) = real(system(sprintf("sed -n 's/^%s = //p' '%s' | cut -d ' ' -f 1 | tr -d ,", name, ARG1)))
 
-array system_label = ["chisme", "chisme, tuned", "memberlist", "memberlist, tuned", \
+array system_label = ["chisme", "chisme, tuned", "foca", "memberlist", "memberlist, tuned", \
     "kinship", "kinship, tuned", "kinship, fast probes", "chitchat", "chitchat, tuned", \
     "Serf", "Serf, tuned", "Erlang", "Erlang, tuned"]
-array colour = ["#0072b2", "#0072b2", "#e69f00", "#e69f00", "#cc79a7", "#cc79a7", "#cc79a7", \
+array colour = ["#0072b2", "#0072b2", "#56b4e9", "#e69f00", "#e69f00", "#cc79a7", "#cc79a7", "#cc79a7", \
     "#009e73", "#009e73", "#d55e00", "#d55e00", "#555555", "#555555"]
-array shape = [7, 6, 15, 14, 13, 12, 2, 9, 8, 5, 4, 11, 10]
+array shape = [7, 6, 3, 15, 14, 13, 12, 2, 9, 8, 5, 4, 11, 10]
 
 # Returns the percentage for a figure such as "2 of 9".
 percent(name) = real(system(sprintf("sed -n 's/^%s = //p' '%s' | awk '{print 100 * $1 / $3}'", name, ARG1)))
@@ -38,11 +38,11 @@ plot for [i = 1:|system_label|] "< echo 0" \
     with points linestyle i
 
 unset ylabel
-set xlabel "Pauses of 6 s reported down (%)"
+set xlabel "Process pauses of 6 s reported down (%)"
 set xrange [-7:107]
 set xtics (0, 25, 50, 75, 100)
 set key at screen 0.8,0.5 left center Left reverse samplen 1
 plot for [i = 1:|system_label|] "< echo 0" \
-    using (percent(system_label[i] . " pause")):(figure(system_label[i] . " stop")) \
+    using (percent(system_label[i] . " process_pause")):(figure(system_label[i] . " stop")) \
     with points linestyle i title system_label[i]
 unset multiplot

@@ -10,7 +10,7 @@ from testbed import sandbox
 from testbed.network import LOCAL, loss_rule
 from bench.resources import rates
 from bench.results import Results, percentile
-from bench.systems import Cluster
+from bench.systems import Cluster, loopback_address
 
 # The shortest partition. Erlang needs up to 75 s to notice one, and every system must have noticed
 # it before it heals.
@@ -24,14 +24,15 @@ PAUSE_SECONDS = 6
 AFTERMATH_SECONDS = 5
 
 
-def compare(systems, nodes, victims, partitions, settle):
+def compare(systems, nodes, victims, repeats, settle):
     """Measures each system's idle cost, failure detection, false downs and recovery.
 
     Except for packet loss, each measurement runs for all systems at the same time, so that all see
     the same machine load.
 
     Every cluster has its own network, and first runs for SETTLE seconds without faults, in which
-    an adaptive detector such as chitchat's learns the heartbeat intervals.
+    an adaptive detector such as chitchat's learns the heartbeat intervals. Packet loss and
+    partitions are measured REPEATS times, and the other faults hit VICTIMS nodes.
     """
     # Each measurement, after the seconds between the starts of two systems. Packet loss can cause
     # storms of reconnections, which would starve the other systems.
@@ -40,9 +41,10 @@ def compare(systems, nodes, victims, partitions, settle):
         (0, detection, nodes, settle, "kill", victims),
         (0, detection, nodes, settle, "stop", victims),
         (0, detection, nodes, settle, "hang", victims),
-        (0, pauses, nodes, settle, victims),
-        (LOSS_SECONDS + AFTERMATH_SECONDS, packet_loss, nodes, settle),
-        *[(0, healing, nodes)] * partitions,
+        (0, pauses, nodes, settle, "process_pause", victims),
+        (0, pauses, nodes, settle, "host_pause", victims),
+        *[(LOSS_SECONDS + AFTERMATH_SECONDS, packet_loss, nodes, settle)] * repeats,
+        *[(0, healing, nodes)] * repeats,
     ]
     samples = {}
     for stagger, measure, *arguments in measurements:
@@ -88,19 +90,28 @@ def detection(system, nodes, settle, fault, victims):
     return {fault: crash_times(cluster, fault, victims, observers=list(cluster))}
 
 
-def pauses(system, nodes, settle, victims):
-    """Pauses one process after another, and notes whether any node reports it down."""
+def pauses(system, nodes, settle, fault, victims):
+    """Pauses one node after another, and notes whether any other node reports it down.
+
+    In a `process_pause` the node's kernel still answers, and in a `host_pause` it is silent too.
+    """
     cluster = settled(system, nodes, settle)
     reported = []
-    for victim in random.sample(list(cluster), victims):
+    for number in random.sample(list(cluster.nodes), victims):
+        victim = cluster.nodes[number]
         before = cluster.count_downs(victim.name)
         victim.process.send_signal(SIGSTOP)
-        time.sleep(PAUSE_SECONDS)
+        resume_at = time.monotonic() + PAUSE_SECONDS
+        if fault == "host_pause":
+            address = loopback_address(number)
+            LOCAL.set_rules([f"ip daddr {address} drop", f"ip saddr {address} drop"])
+        time.sleep(resume_at - time.monotonic())
+        LOCAL.set_rules([])
         victim.process.send_signal(SIGCONT)
         time.sleep(AFTERMATH_SECONDS + random.random())
         reported.append(cluster.count_downs(victim.name) > before)
         cluster.wait_until_complete()
-    return {"pause": reported}
+    return {fault: reported}
 
 
 def packet_loss(system, nodes, settle):
@@ -133,9 +144,21 @@ FORMATS = {
 }
 
 
+# These figures vary so much between runs that they are shown with their range.
+NOISY = ["loss", "heal"]
+
+
 def summarize(name, values):
-    if name == "pause":
+    if name in ["process_pause", "host_pause"]:
         return f"{sum(values)} of {len(values)}"
     unit, digits = FORMATS[name]
-    rounded = float(f"{percentile(values, 50):.{digits}g}")
-    return f"{rounded:,g}{unit}"
+    median = rounded(percentile(values, 50), digits) + unit
+    lowest = rounded(min(values), digits)
+    highest = rounded(max(values), digits)
+    if name not in NOISY or lowest == highest:
+        return median
+    return f"{median} ({lowest} to {highest})"
+
+
+def rounded(number, digits):
+    return f"{float(f'{number:.{digits}g}'):,g}"

@@ -104,7 +104,8 @@ def time_healing(system, nodes, seconds):
 
     LOCAL.set_rules([])
     healed = time.time()
-    cluster.wait_until_complete()
+    # Plain foca retries members that are down only once a minute, and can need several rounds.
+    cluster.wait_until_complete(timeout=900)
     return max(node.events.read()[-1]["t"] for node in cluster) / 1e9 - healed
 
 

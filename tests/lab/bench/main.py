@@ -68,7 +68,7 @@ def parse_arguments():
     add(idle, system="chisme", nodes=128, seconds=60)
     command = add(footprint, nodes=128, seconds=60)
     command.add_argument("systems", type=parse_labelled_system, nargs="+", metavar="LABEL=SYSTEM")
-    command = add(compare, nodes=32, victims=9, partitions=3, settle=240)
+    command = add(compare, nodes=32, victims=9, repeats=3, settle=240)
     command.add_argument("systems", type=parse_labelled_system, nargs="+", metavar="LABEL=SYSTEM")
     add(catalog, nodes=1000, names=100, seconds=30)
     add(crowd, nodes=1000, seconds=60)

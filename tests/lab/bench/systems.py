@@ -38,7 +38,7 @@ def parse_system(text):
     path = shutil.which(program)
     if path is None:
         raise argparse.ArgumentTypeError(f"{program} is missing: see tests/lab/bench/README.md")
-    system = {"serf": Serf, "erl": Erlang}.get(name, AgentLike)
+    system = {"serf": Serf, "erl": Erlang, "foca-node": Foca}.get(Path(name).name, AgentLike)
     return system(Path(path).resolve(), flags)
 
 
@@ -53,6 +53,15 @@ class AgentLike:
         agent = Agent(self.program, f"{name}@measure.test", host)
         addresses = ["--bind", f"{address}:4747", "--connect", f"{seed}:4747"]
         agent.start(*addresses, "--log", "warn", *self.flags)
+        return agent
+
+
+class Foca(AgentLike):
+    """The program on plain foca, whose events name each member by its address."""
+
+    def start(self, name, address, seed, host):
+        agent = super().start(name, address, seed, host)
+        agent.name = address
         return agent
 
 

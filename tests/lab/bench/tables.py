@@ -18,7 +18,8 @@ PAGES = [ROOT / "README.md", ROOT / "crates/chisme-book/src/explanation/benchmar
 # The README has each system with its defaults. The book also has the tuned systems and the agent.
 MAIN_SYSTEMS = {
     "chisme": "chisme",
-    "memberlist": "[memberlist](https://crates.io/crates/memberlist) 0.8 (the Rust crate)",
+    "foca": "[foca](https://docs.rs/foca) 2.0",
+    "memberlist": "[memberlist](https://crates.io/crates/memberlist) 0.8 (Rust)",
     "kinship": "[kinship](https://github.com/bytevader/kinship) 0.5",
     "chitchat": "[chitchat](https://github.com/quickwit-oss/chitchat) 0.13",
     "Serf": "[Serf](https://github.com/hashicorp/serf) 0.9.4 (2020)",
@@ -26,6 +27,7 @@ MAIN_SYSTEMS = {
 }
 SYSTEMS = [
     *["chisme", "chisme, tuned"],
+    "foca",
     *["memberlist", "memberlist, tuned"],
     *["kinship", "kinship, tuned", "kinship, fast probes"],
     *["chitchat", "chitchat, tuned"],
@@ -34,11 +36,10 @@ SYSTEMS = [
     "chisme agent",
 ]
 
-DETECTION_HEADER = (
-    "| System | Process crash | Dead host | Hung process (SIGSTOP)"
-    " | False downs at 30% loss | 6 s pause reported down | Partition healed | Idle traffic |"
-)
-DETECTION_CELLS = "{kill} | {stop:timeout} | {hang:timeout} | {loss} | {pause} | {heal} | {sent}"
+DETECTION_HEADER = "| System | Process crash | Dead host | Hung process |"
+DETECTION_CELLS = "{kill} | {stop:timeout} | {hang:timeout}"
+PAUSE_HEADER = " Paused process reported down | Paused host reported down |"
+PAUSE_CELLS = "{process_pause} | {host_pause}"
 
 KUBERNETES_CALLERS = {
     "service": "Service",
@@ -125,17 +126,27 @@ TABLES = {
         ),
     ],
     "comparison-summary": [
-        DETECTION_HEADER,
-        "|---|--:|--:|--:|--:|--:|--:|--:|",
-        *[row(system, DETECTION_CELLS, title) for system, title in MAIN_SYSTEMS.items()],
+        DETECTION_HEADER + PAUSE_HEADER + " Idle traffic |",
+        "|---|--:|--:|--:|--:|--:|--:|",
+        *[
+            row(system, f"{DETECTION_CELLS} | {PAUSE_CELLS} | {{sent}}", title)
+            for system, title in MAIN_SYSTEMS.items()
+        ],
     ],
     "comparison": [
-        DETECTION_HEADER + " Idle CPU | Memory: private, resident |",
-        "|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|",
-        *[
-            row(system, DETECTION_CELLS + " | {cpu} | {private}, {resident}")
-            for system in SYSTEMS
-        ],
+        DETECTION_HEADER + " Partition healed |",
+        "|---|--:|--:|--:|--:|",
+        *[row(system, DETECTION_CELLS + " | {heal}") for system in SYSTEMS],
+    ],
+    "comparison-tolerance": [
+        "| System |" + PAUSE_HEADER + " False downs at 30% loss |",
+        "|---|--:|--:|--:|",
+        *[row(system, PAUSE_CELLS + " | {loss}") for system in SYSTEMS],
+    ],
+    "comparison-cost": [
+        "| System | Idle traffic | Idle CPU | Private memory | Resident memory |",
+        "|---|--:|--:|--:|--:|",
+        *[row(system, "{sent} | {cpu} | {private} | {resident}") for system in SYSTEMS],
     ],
     "kubernetes": kubernetes(KUBERNETES_CELLS),
     "kubernetes-worst": kubernetes(KUBERNETES_CELLS.replace("}", ".max}")),
