@@ -36,9 +36,9 @@ SYSTEMS = [
     "chisme agent",
 ]
 
-DETECTION_HEADER = "| System | Process crash | Dead host | Hung process |"
+DETECTION_HEADER = "| System | Process crash | Dead host | Process hangs for good |"
 DETECTION_CELLS = "{kill} | {stop:timeout} | {hang:timeout}"
-PAUSE_HEADER = " Paused process reported down | Paused host reported down |"
+PAUSE_HEADER = " Process pauses for 6 s: false alarms | Host pauses for 6 s: false alarms |"
 PAUSE_CELLS = "{process_pause} | {host_pause}"
 
 KUBERNETES_CALLERS = {
@@ -126,7 +126,7 @@ TABLES = {
         ),
     ],
     "comparison-summary": [
-        DETECTION_HEADER + PAUSE_HEADER + " Idle traffic |",
+        DETECTION_HEADER + PAUSE_HEADER + " Idle traffic per node |",
         "|---|--:|--:|--:|--:|--:|--:|",
         *[
             row(system, f"{DETECTION_CELLS} | {PAUSE_CELLS} | {{sent}}", title)
