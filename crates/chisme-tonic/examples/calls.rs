@@ -81,11 +81,9 @@ where
 
 /// Calls a service every second.
 pub(crate) async fn call(cluster: &Cluster, callee: &str, mut say: impl FnMut(String)) {
-    let channel = chisme_tonic::channel_with(cluster, callee, |addr| {
-        let endpoint = Endpoint::from_shared(format!("http://{addr}"))?.timeout(CALL_TIMEOUT);
-        // Pings reveal a connection that has vanished although its instance is up.
-        Ok(endpoint.http2_keep_alive_interval(Duration::from_secs(10)))
-    });
+    let endpoint =
+        |addr| Ok(Endpoint::from_shared(format!("http://{addr}"))?.timeout(CALL_TIMEOUT));
+    let channel = chisme_tonic::channel_with(cluster, callee, endpoint);
     let mut client = HealthClient::new(channel);
     loop {
         match client.check(HealthCheckRequest::default()).await {

@@ -6,6 +6,8 @@ use std::sync::OnceLock;
 
 use tonic::transport::{Channel, Endpoint};
 
+pub use crate::keepalive::{KEEPALIVE, Keepalive};
+
 /// Returns a simulated channel, or `None` outside of a simulation.
 pub type ConnectHook = fn(&Endpoint) -> Option<Channel>;
 

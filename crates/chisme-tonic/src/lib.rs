@@ -31,6 +31,8 @@ mod connections;
 #[cfg(feature = "test-util")]
 #[doc(hidden)]
 pub mod internal;
+#[cfg_attr(not(feature = "test-util"), expect(unreachable_pub, reason = "`internal` exports it"))]
+mod keepalive;
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -55,13 +57,6 @@ use crate::connections::{Connection, Connections, poll_once};
 
 /// How long a request waits for the node to become ready. This is gRPC's default connect timeout.
 const READY_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// How long a request may hear nothing on its connection before the channel sends a ping.
-const PING_INTERVAL: Duration = Duration::from_secs(10);
-
-/// How long the ping's answer may take. This is longer than the default `max_freeze`, so that a
-/// server keeps its connections through a pause.
-const PING_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A gRPC channel to all instances of a service. Clones share the connections.
 #[derive(Clone)]
@@ -150,20 +145,15 @@ impl Target {
 /// Returns a channel to the instances of a service. The connections are not encrypted.
 ///
 /// A connection can vanish while its instance stays up, for example when a firewall forgets it. So
-/// when a request has heard nothing for 10 s, the channel sends an HTTP/2 ping, and reconnects if
-/// that gets no answer within 15 s. Some servers, such as those of grpc-go, allow fewer pings by
-/// default, and end a long silent call. Raise their limit, or use [`channel_with`].
+/// the channel uses TCP keepalive, and reconnects once the server's host has not answered for 25 s.
+/// On systems other than Linux, that takes longer if the connection has unacknowledged data.
 ///
 /// As on any tonic channel, requests need a tokio runtime.
 pub fn channel(cluster: &Cluster, service: &str) -> ServiceChannel {
-    channel_with(cluster, service, |addr| {
-        let endpoint = Endpoint::from_shared(format!("http://{addr}"))?;
-        Ok(endpoint.http2_keep_alive_interval(PING_INTERVAL).keep_alive_timeout(PING_TIMEOUT))
-    })
+    channel_with(cluster, service, |addr| Endpoint::from_shared(format!("http://{addr}")))
 }
 
-/// Like [`channel`], but lets you configure the endpoint for each instance. The channel then sends
-/// pings only if the endpoint asks for them.
+/// Like [`channel`], but lets you configure the endpoint for each instance.
 ///
 /// This example enables TLS, which needs one of tonic's `tls-…` features:
 ///
@@ -176,15 +166,14 @@ pub fn channel(cluster: &Cluster, service: &str) -> ServiceChannel {
 ///     .domain_name("billing.example.com"); // in the certificates of all instances
 /// let channel = chisme_tonic::channel_with(&cluster, "billing", move |addr| {
 ///     let endpoint = Endpoint::from_shared(format!("https://{addr}"))?;
-///     let endpoint = endpoint.http2_keep_alive_interval(Duration::from_secs(10));
 ///     endpoint.timeout(Duration::from_secs(5)).tls_config(tls.clone())
 /// });
 /// # }
 /// ```
 ///
 /// If `endpoint` returns an error, requests to that instance fail with the error. A request that
-/// times out fails with `Cancelled`, as on any tonic channel. The channel overrides the endpoint's
-/// executor.
+/// times out fails with `Cancelled`, as on any tonic channel. The channel ignores the endpoint's
+/// executor, TCP keepalive and local address. For the last two, use [`channel_with_connector`].
 pub fn channel_with(
     cluster: &Cluster,
     service: &str,
@@ -198,13 +187,14 @@ fn connect_lazy(endpoint: Endpoint) -> Channel {
     if let Some(channel) = internal::connect(&endpoint) {
         return channel;
     }
-    endpoint.connect_lazy()
+    endpoint.connect_with_connector_lazy(keepalive::connector(&endpoint))
 }
 
 /// Like [`channel_with`], but with a custom connector, such as one for a proxy.
 ///
 /// `connect` creates the channel for one instance: `|endpoint|
-/// endpoint.connect_with_connector_lazy(connector)`.
+/// endpoint.connect_with_connector_lazy(connector)`. It also has to set up TCP keepalive or HTTP/2
+/// pings, if the channel is to notice a connection that has vanished.
 pub fn channel_with_connector(
     cluster: &Cluster,
     service: &str,

@@ -97,6 +97,42 @@ fn channel_replaces_a_connection_that_has_vanished() {
     );
 }
 
+/// Like `stock`, but may pause for a minute.
+async fn pausing_stock(_: Process) -> chisme_faults::Result {
+    let builder = Cluster::builder("shop@stock-0").max_freeze(Duration::from_secs(60));
+    let cluster = builder.cookie(chisme_faults::cookie()).start().await?;
+    let incoming = Incoming::bind(("0.0.0.0", PORT)).await?;
+    calls::serve(&cluster, Service::new("stock", PORT), incoming, std::future::pending()).await?;
+    Ok(())
+}
+
+/// Waits for an answer while the server pauses for 40 s.
+async fn patient_caller(process: Process) -> chisme_faults::Result {
+    let cluster = join(&process).await?;
+    cluster.wait_for_services(&["stock"], Duration::from_secs(10)).await?;
+    let mut client = HealthClient::new(chisme_tonic::channel(&cluster, "stock"));
+    client.check(HealthCheckRequest::default()).await?;
+
+    let pause = Duration::from_secs(40);
+    process.inject(Fault::freeze("stock-0").at(process.elapsed()).lasting(pause)).await;
+    let start = process.elapsed();
+    client.check(HealthCheckRequest::default()).await?;
+    assert!(process.elapsed() - start > Duration::from_secs(39), "the request has waited");
+    Ok(())
+}
+
+#[test]
+fn request_outlasts_a_pause_that_max_freeze_allows() {
+    replay(
+        |sim| {
+            sim.service("stock", 1, pausing_stock);
+            sim.client("caller", patient_caller);
+        },
+        1,
+        &[],
+    );
+}
+
 /// Sends requests of up to 200 kB through tonic's own channel.
 async fn plain_caller(process: Process) -> chisme_faults::Result {
     let endpoint = Endpoint::from_shared(format!("http://stock-0:{PORT}"))?;

@@ -7,15 +7,19 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use chisme_tonic::internal::KEEPALIVE;
 use futures_core::Stream;
+use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 use tonic::transport::{Channel, Endpoint};
+use tower::ServiceExt;
 
 use super::http::Connector;
 use super::resolve::ToSocketAddrs;
 use super::sockets::{TcpListener, TcpStream};
 use crate::process::Process;
+use crate::world::tcp::Settings;
 
 /// Like `Endpoint::connect_lazy`, on the simulated network.
 pub fn connect_lazy(endpoint: Endpoint) -> Channel {
@@ -25,7 +29,22 @@ pub fn connect_lazy(endpoint: Endpoint) -> Channel {
 /// Connects for `chisme_tonic::channel`. Returns `None` outside of a simulated process.
 pub(crate) fn connect_if_simulated(endpoint: &Endpoint) -> Option<Channel> {
     Process::current()?;
-    Some(connect_lazy(endpoint.clone()))
+    Some(endpoint.connect_with_connector_lazy(Connector.map_response(with_keepalive)))
+}
+
+/// Gives a simulated socket the options that chisme-tonic sets on a real one.
+fn with_keepalive(stream: TokioIo<TcpStream>) -> TokioIo<TcpStream> {
+    if let Ok(socket) = stream.inner().tcp().socket(stream.inner().id) {
+        socket.settings = Settings {
+            has_keepalive: true,
+            keepalive_idle: KEEPALIVE.idle,
+            keepalive_interval: KEEPALIVE.interval,
+            keepalive_probes: KEEPALIVE.probes,
+            user_timeout: Some(KEEPALIVE.user_timeout),
+            ..Settings::default()
+        };
+    }
+    stream
 }
 
 /// The incoming connections of a simulated server, for tonic's `serve_with_incoming`.
