@@ -46,6 +46,7 @@ use std::time::Duration;
 
 use chisme::internal::ClusterExt;
 use chisme::{Cluster, Instance, NodeName, ServiceWatch, select};
+use http_body_util::BodyExt;
 use hyper::body::{Bytes, Frame, SizeHint};
 use tonic::body::Body;
 use tonic::transport::{Channel, Endpoint, Error};
@@ -380,6 +381,19 @@ fn status(error: Error) -> Status {
     status
 }
 
+/// Makes a response that breaks off with its connection fail with `Unavailable`, too. tonic reports
+/// that as `Unknown`. A status from the server arrives in the trailers, and is not affected.
+fn with_stream_status(body: Body) -> Body {
+    Body::new(body.map_err(|error| {
+        if error.code() != Code::Unknown {
+            return error;
+        }
+        let mut status = Status::unavailable(error.message());
+        status.set_source(Arc::new(error));
+        status
+    }))
+}
+
 /// A request body that is shared between attempts, so that an unsent request can be retried.
 struct SharedBody(Arc<Mutex<Body>>);
 
@@ -445,7 +459,7 @@ impl Service<http::Request<Body>> for ServiceChannel {
                     channel.call(request).await
                 };
                 match answer.await {
-                    Ok(response) => return Ok(response),
+                    Ok(response) => return Ok(response.map(with_stream_status)),
                     Err(error) if was_unsent(&error) => failed = status(error),
                     Err(_) if connection.is_closed() => {
                         let text = format!("an instance of {} is down", this.service);

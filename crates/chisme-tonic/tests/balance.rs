@@ -178,7 +178,8 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
         (error.code(), error.message()),
         (Code::Unavailable, "an instance of health is down")
     );
-    streamed.expect_err("the server is frozen");
+    let error = streamed.expect_err("the server is frozen");
+    assert_eq!(error.code(), Code::Unavailable, "{error}");
 
     thaw.send(()).expect("the server is running");
     server.block(Vec::new()).await.expect("block the peer");
