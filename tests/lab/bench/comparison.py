@@ -3,6 +3,7 @@
 import random
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from signal import SIGCONT, SIGSTOP
 
 from bench.detection import crash_times, time_healing
@@ -22,23 +23,28 @@ LOSS_SECONDS = 60
 PAUSE_SECONDS = 6
 # How long a false report may lag behind the fault that caused it.
 AFTERMATH_SECONDS = 5
+# How long a paused node gets to rejoin, before the next one is paused.
+REJOIN_SECONDS = 30
+# The head start of each system over the next, when processes are killed.
+CRASH_STAGGER_SECONDS = 12
 
 
 def compare(systems, nodes, victims, repeats, settle):
     """Measures each system's idle cost, failure detection, false downs and recovery.
 
-    Except for packet loss, each measurement runs for all systems at the same time, so that all see
-    the same machine load.
+    Except for crashes and packet loss, each measurement runs for all systems at the same time, so
+    that all see the same machine load. If one fails, the others still run.
 
     Every cluster has its own network, and first runs for SETTLE seconds without faults, in which
     an adaptive detector such as chitchat's learns the heartbeat intervals. Packet loss and
     partitions are measured REPEATS times, and the other faults hit VICTIMS nodes.
     """
     # Each measurement, after the seconds between the starts of two systems. Packet loss can cause
-    # storms of reconnections, which would starve the other systems.
+    # storms of reconnections, which would starve the other systems. So would the restarts after
+    # crashes, for a system that detects those in milliseconds.
     measurements = [
         (0, idle_cost, nodes, settle),
-        (0, detection, nodes, settle, "kill", victims),
+        (CRASH_STAGGER_SECONDS, detection, nodes, settle, "kill", victims),
         (0, detection, nodes, settle, "stop", victims),
         (0, detection, nodes, settle, "hang", victims),
         (0, pauses, nodes, settle, "process_pause", victims),
@@ -47,6 +53,7 @@ def compare(systems, nodes, victims, repeats, settle):
         *[(0, healing, nodes)] * repeats,
     ]
     samples = {}
+    failures = []
     for stagger, measure, *arguments in measurements:
         runs = {}
         with ThreadPoolExecutor(len(systems)) as pool:
@@ -54,6 +61,9 @@ def compare(systems, nodes, victims, repeats, settle):
                 runs[label] = pool.submit(sandbox.run, measure, system, *arguments)
                 time.sleep(stagger)
         for label, run in runs.items():
+            if run.exception():
+                failures.append(f"{measure.__name__} has failed for {label}")
+                continue
             for name, values in run.result().items():
                 print(f"{label} {name}: {summarize(name, values)}")
                 samples.setdefault((label, name), []).extend(values)
@@ -61,7 +71,7 @@ def compare(systems, nodes, victims, repeats, settle):
     figures = {"nodes": nodes}
     for (label, name), values in samples.items():
         figures[f"{label} {name}"] = summarize(name, values)
-    return Results(figures)
+    return Results(figures, failures)
 
 
 def settled(system, nodes, seconds):
@@ -110,7 +120,9 @@ def pauses(system, nodes, settle, fault, victims):
         victim.process.send_signal(SIGCONT)
         time.sleep(AFTERMATH_SECONDS + random.random())
         reported.append(cluster.count_downs(victim.name) > before)
-        cluster.wait_until_complete()
+        # Erlang does not reconnect two nodes that have lost only each other.
+        with suppress(TimeoutError):
+            cluster.wait_until_complete(REJOIN_SECONDS)
     return {fault: reported}
 
 
