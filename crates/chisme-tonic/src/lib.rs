@@ -37,6 +37,7 @@ mod keepalive;
 use std::error::Error as StdError;
 use std::fmt;
 use std::future::{Future, poll_fn};
+use std::io;
 use std::iter::successors;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -48,6 +49,7 @@ use chisme::internal::ClusterExt;
 use chisme::{Cluster, Instance, NodeName, ServiceWatch, select};
 use http_body_util::BodyExt;
 use hyper::body::{Bytes, Frame, SizeHint};
+use tokio::time::error::Elapsed;
 use tonic::body::Body;
 use tonic::transport::{Channel, Endpoint, Error};
 use tonic::{Code, ConnectError, Status, TimeoutExpired};
@@ -367,8 +369,18 @@ fn was_unsent(error: &Error) -> bool {
         if cause.downcast_ref().is_some_and(hyper::Error::is_canceled) {
             return true;
         }
+        if cause.downcast_ref().is_some_and(is_connect_timeout) {
+            return true;
+        }
     }
     false
+}
+
+/// Returns whether the endpoint's `connect_timeout` has expired. With a custom connector, tonic
+/// does not report that as a [`ConnectError`]. The kind `TimedOut` would not prove it, because TCP
+/// also reports that for a request that was sent.
+fn is_connect_timeout(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|inner| inner.is::<Elapsed>())
 }
 
 /// Converts a transport error to a gRPC status. Timeouts become `Cancelled`, as in tonic.

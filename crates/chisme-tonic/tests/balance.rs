@@ -1,5 +1,7 @@
 //! Load balancing across real servers as they start, drain, freeze and stop.
 
+use std::future::pending;
+use std::io;
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -7,7 +9,8 @@ use chisme::internal::{BuilderExt, ClusterExt};
 use chisme::{Cluster, Cookie, Event, Registration, Service, ServiceStatus};
 use chisme_proto::agent_details_mut;
 use chisme_tonic::{Route, ServiceChannel};
-use tokio::net::TcpListener;
+use hyper_util::rt::TokioIo;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tonic::transport::server::TcpIncoming;
@@ -15,6 +18,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity, Server,
 use tonic::{Code, Status};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
+use tower::service_fn;
 
 /// A generous timeout that only a hung test should reach.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -152,7 +156,7 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
             confirm.send(()).expect("the test runs");
             // Freeze the gRPC server by blocking its only thread.
             asked_to_thaw.recv().expect("the test runs");
-            std::future::pending::<()>().await;
+            pending::<()>().await;
         });
     });
     client.wait_for_services(&["health"], TIMEOUT).await.expect("the service is discovered");
@@ -226,6 +230,32 @@ async fn refused_requests_are_retried_on_another_instance() {
     assert!(error.message().contains("refused"), "{error}");
 
     let (_registered, _stop) = serve(&good, Server::builder()).await;
+    for round in 0..50 {
+        call(&mut health).await.unwrap_or_else(|error| panic!("round {round}: {error}"));
+    }
+}
+
+#[tokio::test]
+async fn request_is_retried_on_another_instance_after_a_connect_timeout() {
+    let cookie = Cookie::random();
+    let (good, silent) = (node("good@h", &cookie).await, node("silent@h", &cookie).await);
+    silent.connect(&good.local_addrs()[0].to_string()).await.expect("connect");
+    let _server = serve(&good, Server::builder()).await;
+    let _silent = silent.register(Service::new("health", 1)).await.expect("register the service");
+    let mut instances = good.watch("health");
+    while instances.next().await.expect("the node is running").len() < 2 {}
+
+    let endpoint = |addr| Endpoint::from_shared(format!("http://{addr}"));
+    let connect = |endpoint: Endpoint| {
+        if endpoint.uri().port_u16() != Some(1) {
+            return endpoint.connect_lazy();
+        }
+        // Loopback answers every connection attempt, so this stands for a port that drops them.
+        let unanswered = service_fn(|_| pending::<io::Result<TokioIo<TcpStream>>>());
+        endpoint.connect_timeout(Duration::from_millis(10)).connect_with_connector_lazy(unanswered)
+    };
+    let channel = chisme_tonic::channel_with_connector(&good, "health", endpoint, connect);
+    let mut health = HealthClient::new(channel);
     for round in 0..50 {
         call(&mut health).await.unwrap_or_else(|error| panic!("round {round}: {error}"));
     }
