@@ -23,7 +23,7 @@ pub struct Keepalive {
     pub user_timeout: Duration,
 }
 
-/// Ends a connection after 25 s of silence, whether or not it is in use.
+/// Ends a connection after 25 s of silence, or 25 s after a write that is not acknowledged.
 pub const KEEPALIVE: Keepalive = Keepalive {
     idle: Duration::from_secs(10),
     interval: Duration::from_secs(5),

@@ -148,8 +148,11 @@ impl Target {
 /// Returns a channel to the instances of a service. The connections are not encrypted.
 ///
 /// A connection can vanish while its instance stays up, for example when a firewall forgets it. So
-/// the channel uses TCP keepalive, and reconnects once the server's host has not answered for 25 s.
-/// On systems other than Linux, that takes longer if the connection has unacknowledged data.
+/// the channel uses TCP keepalive. On Linux, a request on such a connection fails after at most
+/// about 25 s, and the next request reconnects. Other systems can take minutes.
+///
+/// Linux also ends a connection whose server has left its receive buffer full for 25 s. If your
+/// servers may [pause](chisme::Builder::max_freeze) for that long, use [`channel_with_connector`].
 ///
 /// As on any tonic channel, requests need a tokio runtime.
 pub fn channel(cluster: &Cluster, service: &str) -> ServiceChannel {
