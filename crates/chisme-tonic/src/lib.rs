@@ -386,9 +386,21 @@ fn is_connect_timeout(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<Elapsed>())
 }
 
-/// Converts a transport error to a gRPC status. Timeouts become `Cancelled`, as in tonic.
+/// Returns whether only this request was aborted, as after a panic in its handler, and not the
+/// connection. A retry is then likely to fail again, unless the server has merely refused it.
+fn was_reset(error: &(dyn StdError + 'static)) -> bool {
+    let Some(error) = chain(error).find_map(|cause| cause.downcast_ref::<h2::Error>()) else {
+        return false;
+    };
+    error.is_reset() && error.reason() != Some(h2::Reason::REFUSED_STREAM)
+}
+
+/// Converts a transport error to a gRPC status. Resets and timeouts get the same code as in tonic.
 /// Connection errors become `Unavailable`, which retry policies expect.
 fn status(error: Error) -> Status {
+    if was_reset(&error) {
+        return Status::from_error(error.into());
+    }
     let timed_out = chain(&error).any(|cause| cause.is::<TimeoutExpired>());
     let code = if timed_out { Code::Cancelled } else { Code::Unavailable };
     let mut status = Status::new(code, causes(&error));
@@ -400,7 +412,7 @@ fn status(error: Error) -> Status {
 /// that as `Unknown`. A status from the server arrives in the trailers, and is not affected.
 fn with_stream_status(body: Body) -> Body {
     Body::new(body.map_err(|error| {
-        if error.code() != Code::Unknown {
+        if error.code() != Code::Unknown || was_reset(&error) {
             return error;
         }
         let mut status = Status::unavailable(error.message());

@@ -9,15 +9,19 @@ use chisme::internal::{BuilderExt, ClusterExt};
 use chisme::{Cluster, Cookie, Event, Registration, Service, ServiceStatus};
 use chisme_proto::agent_details_mut;
 use chisme_tonic::{Route, ServiceChannel};
+use h2::Reason;
+use h2::server::SendResponse;
+use hyper::body::Bytes;
 use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity, Server, ServerTlsConfig};
-use tonic::{Code, Status};
-use tonic_health::pb::HealthCheckRequest;
+use tonic::{Code, Status, Streaming};
 use tonic_health::pb::health_client::HealthClient;
+use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use tower::service_fn;
 
 /// A generous timeout that only a hung test should reach.
@@ -259,6 +263,56 @@ async fn request_is_retried_on_another_instance_after_a_connect_timeout() {
     for round in 0..50 {
         call(&mut health).await.unwrap_or_else(|error| panic!("round {round}: {error}"));
     }
+}
+
+/// Registers an HTTP/2 server, and starts a streaming call to it. Returns the call's result, and
+/// the server's end of the call.
+async fn call_bare_server(
+    cluster: &Cluster,
+) -> (JoinHandle<Result<Streaming<HealthCheckResponse>, Status>>, SendResponse<Bytes>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let port = listener.local_addr().expect("a local address").port();
+    let service = Service::new("health", port);
+    let registration = cluster.register(service).await.expect("register the service");
+    let mut health = HealthClient::new(chisme_tonic::channel(cluster, "health"));
+    let called = tokio::spawn(async move {
+        let response = health.watch(HealthCheckRequest::default()).await?;
+        Ok(response.into_inner())
+    });
+
+    let (socket, _) = listener.accept().await.expect("the client connects");
+    let mut connection = h2::server::handshake(socket).await.expect("the client speaks HTTP/2");
+    let (request, respond) = connection.accept().await.expect("a request").expect("a request");
+    tokio::spawn(async move {
+        let _kept = (registration, request);
+        while let Some(Ok(_)) = connection.accept().await {}
+    });
+    (called, respond)
+}
+
+/// A server sends `CANCEL` when a handler panics. Callers would retry `Unavailable` in vain.
+#[tokio::test]
+async fn reset_request_is_unavailable_only_if_the_server_has_refused_it() {
+    let expected = [(Reason::CANCEL, Code::Cancelled), (Reason::REFUSED_STREAM, Code::Unavailable)];
+    for (reason, code) in expected {
+        let cluster = node("a@h", &Cookie::random()).await;
+        let (called, mut respond) = call_bare_server(&cluster).await;
+        respond.send_reset(reason);
+        let error = called.await.expect("no panic").expect_err("the request is reset");
+        assert_eq!(error.code(), code, "{error}");
+    }
+}
+
+#[tokio::test]
+async fn reset_response_is_not_mistaken_for_a_broken_connection() {
+    let cluster = node("a@h", &Cookie::random()).await;
+    let (called, mut respond) = call_bare_server(&cluster).await;
+    let mut body = respond.send_response(http::Response::new(()), false).expect("send the headers");
+    let mut stream = called.await.expect("no panic").expect("the server answers");
+    // tonic has no code for this reason, and without its feature `server`, it has none for any.
+    body.send_reset(Reason::STREAM_CLOSED);
+    let error = stream.message().await.expect_err("the response is reset");
+    assert_eq!(error.code(), Code::Unknown, "{error}");
 }
 
 /// The channel must reflect a status change as soon as the call that made the change returns.
