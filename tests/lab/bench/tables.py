@@ -38,7 +38,7 @@ SYSTEMS = [
 
 DETECTION_HEADER = "| System | Process crash | Dead host | Process hangs for good |"
 DETECTION_CELLS = "{kill} | {stop:timeout} | {hang:timeout}"
-PAUSE_HEADER = " Process pauses for 6 s: false alarms | Host pauses for 6 s: false alarms |"
+PAUSE_HEADER = " Process pauses of 6 s reported down | Host pauses of 6 s reported down |"
 PAUSE_CELLS = "{process_pause} | {host_pause}"
 
 KUBERNETES_CALLERS = {
