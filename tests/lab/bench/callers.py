@@ -121,7 +121,7 @@ class Instance:
 
     def wait_until_ready(self):
         sandbox.wait_until(
-            f"{self.host.name} has a majority",
+            f"{self.host.name} is ready",
             lambda: any(report.is_ready for report in self.reports(self.started)),
         )
 

@@ -70,7 +70,7 @@ async fn report(owners: Owners, database: Arc<Mutex<Database>>) {
         for key in 0..KEYS {
             owned |= u64::from(owners.owns(format!("k{key}"))) << key;
         }
-        println!("{:.4} {owned} {} {}", now(), !billed.is_empty(), owners.has_majority());
+        println!("{:.4} {owned} {} {}", now(), !billed.is_empty(), owners.is_ready());
     }
 }
 
