@@ -4,19 +4,15 @@
 //! crates, so the listing ends with the items that the crate re-exports from `chisme-proto`.
 
 use std::collections::HashSet;
-use std::ops::RangeInclusive;
 use std::path::Path;
 use std::process::ExitCode;
 use std::{env, fs};
 
-use rustdoc_types::{Crate, ItemEnum, Struct, StructKind, Type, TypeAlias};
+use rustdoc_types::{Crate, FORMAT_VERSION, ItemEnum, Struct, StructKind, Type, TypeAlias};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const PROTO: &str = "chisme_proto";
-
-/// The JSON format versions that `public-api` can read. Rust 1.95 writes version 57.
-const FORMATS: RangeInclusive<u32> = 57..=rustdoc_types::FORMAT_VERSION;
 
 /// The auto traits to list. The others vary with the compiler and dependency versions.
 const AUTO_TRAITS: [&str; 3] = ["Send", "Sync", "Unpin"];
@@ -52,9 +48,9 @@ fn load(file: &Path) -> Result<Crate> {
     let text = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
     let json: serde_json::Value = serde_json::from_str(&text)?;
     let format: u32 = serde_json::from_value(json["format_version"].clone())?;
-    if !FORMATS.contains(&format) {
+    if format != FORMAT_VERSION {
         let message = format!(
-            "this toolchain writes rustdoc JSON format {format}, expected {FORMATS:?}: set \
+            "this toolchain writes rustdoc JSON format {format}, expected {FORMAT_VERSION}: set \
              RUSTUP_TOOLCHAIN as in .github/workflows/ci.yml, or upgrade the dependencies in \
              .ci/public-api/Cargo.toml"
         );

@@ -12,7 +12,7 @@ permissions:
 env:
   # Pinned, because a newer toolchain may add Clippy warnings, which fail the build, or change the
   # rustdoc JSON format that .ci/api reads.
-  RUSTUP_TOOLCHAIN: "1.95.0"
+  RUSTUP_TOOLCHAIN: "1.100.1"
 jobs:
   list:
     runs-on: ubuntu-24.04

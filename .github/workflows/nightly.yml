@@ -33,7 +33,7 @@ jobs:
       matrix:
         job: ${{ fromJSON(needs.list.outputs.jobs) }}
     env:
-      RUSTUP_TOOLCHAIN: "1.95.0"
+      RUSTUP_TOOLCHAIN: "1.100.1"
       CARGO_INCREMENTAL: "0"
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1

@@ -16,7 +16,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     env:
-      RUSTUP_TOOLCHAIN: "1.95.0"
+      RUSTUP_TOOLCHAIN: "1.100.1"
       CARGO_INCREMENTAL: "0"
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -26,7 +26,7 @@ jobs:
         run: .ci/nightly playground
       - name: Render the book
         run: |
-          cargo install --locked mdbook --version 0.5.2
+          cargo install --locked mdbook --version 0.5.4
           SOURCE_URL="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/main" crates/chisme-book/build
       - uses: actions/upload-pages-artifact@fc324d3547104276b827a68afc52ff2a11cc49c9 # v5.0.0
         with:

@@ -20,7 +20,7 @@ defaults:
   run:
     shell: bash
 env:
-  RUSTUP_TOOLCHAIN: "1.95.0"
+  RUSTUP_TOOLCHAIN: "1.100.1"
   CARGO_INCREMENTAL: "0"
 jobs:
   check:

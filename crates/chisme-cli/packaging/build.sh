@@ -32,11 +32,11 @@ build_binary() {
     if libc=$(getconf GNU_LIBC_VERSION 2>/dev/null) && printf 'glibc 2.36\n%s\n' "$libc" | sort -CV; then
         flags+=" -C link-arg=-Wl,-z,pack-relative-relocs"
     fi
-    # Merge identical functions and strings. That needs LLD, which Rust 1.90 and later use here.
-    if [ "$host" = x86_64-unknown-linux-gnu ] && printf 'rustc 1.90\n%s\n' "$(rustc --version)" | sort -CV; then
+    # Merge identical functions and strings. That needs LLD, which Rust uses only for this target.
+    if [ "$host" = x86_64-unknown-linux-gnu ]; then
         flags+=" -C link-arg=-Wl,--icf=all,-O2"
     fi
-    install_tool cargo-auditable@0.7.7
+    install_tool cargo-auditable@0.7.8
     # Keep the builder's home directory out of the panic messages, which also saves 45 kB.
     local sources
     for sources in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/; do

@@ -149,8 +149,8 @@ impl Environment {
     /// outside the group as alive or suspect.
     pub(super) fn sees_exactly(&self, group: &[usize]) -> bool {
         for &observer in group {
-            for peer in 0..AGENTS {
-                let is_as_wanted = match self.screen.rows[observer].view[peer] {
+            for (peer, &seen) in self.screen.rows[observer].view.iter().enumerate() {
+                let is_as_wanted = match seen {
                     _ if peer == observer => true,
                     Some("alive") => group.contains(&peer),
                     Some("suspect") => false,

@@ -85,14 +85,15 @@ impl Cookie {
     fn as_random_key(&self) -> Option<Zeroizing<[u8; 32]>> {
         // Strip any byte-order mark and whitespace added by an editor or secret store.
         let text = self.0.expose_secret();
-        let digits = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text).trim_ascii();
+        let digits = text.trim_prefix("\u{feff}".as_bytes()).trim_ascii();
         if digits.len() != 64 {
             return None;
         }
         let mut key = Zeroizing::new([0; 32]);
-        for (byte, pair) in key.iter_mut().zip(digits.chunks_exact(2)) {
-            let high = char::from(pair[0]).to_digit(16)?;
-            let low = char::from(pair[1]).to_digit(16)?;
+        let (pairs, _) = digits.as_chunks();
+        for (byte, &[high, low]) in key.iter_mut().zip(pairs) {
+            let high = char::from(high).to_digit(16)?;
+            let low = char::from(low).to_digit(16)?;
             *byte = u8::try_from(high << 4 | low).expect("two hexadecimal digits are one byte");
         }
         Some(key)

@@ -97,7 +97,8 @@ struct Blocks<'a>(Vec<(&'a [u8], usize)>);
 impl<'a> Blocks<'a> {
     fn of(bytes: &'a [u8]) -> Self {
         let offsets = (0..).step_by(BLOCK_BYTES);
-        let mut blocks: Vec<_> = bytes.chunks_exact(BLOCK_BYTES).zip(offsets).collect();
+        let (whole, _) = bytes.as_chunks::<BLOCK_BYTES>();
+        let mut blocks: Vec<_> = whole.iter().map(|block| block.as_slice()).zip(offsets).collect();
         blocks.sort_unstable();
         Self(blocks)
     }

@@ -112,7 +112,7 @@ mod tests {
         let text = serde_json::to_value(&instance).expect("serialize");
         assert_eq!(text["member"]["name"], "a@host");
         assert_eq!(text["member"]["tags"], json!({ "zone": "a" }));
-        let bytes = postcard::to_allocvec(&instance).expect("serialize");
+        let bytes = postcard::to_vec(&instance).expect("serialize");
         let copies: [Instance; 2] = [
             serde_json::from_value(text).expect("valid"),
             postcard::from_bytes(&bytes).expect("valid"),

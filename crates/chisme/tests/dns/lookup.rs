@@ -274,7 +274,7 @@ async fn liar() -> SocketAddr {
     let addr = socket.local_addr().expect("a local address");
     tokio::spawn(async move {
         let mut query = [0; 1500];
-        for n in 0_u8.. {
+        for n in (0..=u8::MAX).cycle() {
             let (len, from) = socket.recv_from(&mut query).await.expect("a query");
             let mut noise = [n.wrapping_mul(31); 600];
             noise[..2].copy_from_slice(&query[..2]);

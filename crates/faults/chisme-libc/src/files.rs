@@ -13,12 +13,18 @@ use libc::{c_char, c_int, c_uint, c_void, mode_t, off64_t, statx_timestamp, time
 
 use super::ffi::{to_c, to_duration, to_timespec};
 
-replace! {
-    fn open(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
-        // SAFETY: The arguments are those of the caller.
-        unsafe { open_file(libc::AT_FDCWD, path, flags, mode) }
-    }
+/// On 64-bit systems, `open` is another name for `open64`. It is defined outside `replace!`,
+/// because rustc requires its exact, variadic signature.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn open(path: *const c_char, flags: c_int, mut rest: ...) -> c_int {
+    let has_mode = flags & libc::O_CREAT != 0 || flags & libc::O_TMPFILE == libc::O_TMPFILE;
+    // SAFETY: With these flags, the caller must pass a mode.
+    let mode = if has_mode { unsafe { rest.next_arg() } } else { 0 };
+    // SAFETY: The arguments are those of the caller.
+    unsafe { open64(path, flags, mode) }
+}
 
+replace! {
     fn open64(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
         // SAFETY: The arguments are those of the caller.
         unsafe { open_file(libc::AT_FDCWD, path, flags, mode) }

@@ -21,9 +21,9 @@
 //!   not wait for that call's locks.
 //! - **Destructors of threads.** The state for clocks and random numbers has no destructor. Once
 //!   the rest is gone, closing a simulated socket succeeds, and other socket calls fail.
-//! - **Variadic functions.** `syscall`, `open`, `fcntl` and `ioctl` are defined with fixed integer
-//!   arguments. Linux passes these in the same registers on both architectures, and a missing one
-//!   is only passed on.
+//! - **Variadic functions.** `syscall`, `open64`, `openat`, `fcntl` and `ioctl` are defined with
+//!   fixed integer arguments. Linux passes these in the same registers on both architectures, and a
+//!   missing one is only passed on.
 
 // A static program has no original to look up.
 #![cfg(all(

@@ -70,11 +70,10 @@ replace! {
         None
     }
 
-    fn exit(status: c_int) -> () {
+    fn exit(status: c_int) -> ! {
         let status = system_call(|kernel| Ok(kernel.explain_exit()))?.ok()?;
         // SAFETY: The function takes any status, and does not return.
-        unsafe { original::exit(status) };
-        None
+        unsafe { original::exit(status) }
     }
 }
 

@@ -187,8 +187,9 @@ impl Session {
         let text = String::from_utf8_lossy(&body);
         let words: Vec<&str> = text.split('\0').collect();
         let mut parameters = Vec::new();
-        for pair in words.chunks_exact(2).take_while(|pair| !pair[0].is_empty()) {
-            parameters.push(usage.rewrite_parameter(pair[0], pair[1]));
+        let (pairs, _) = words.as_chunks();
+        for [name, value] in pairs.iter().take_while(|[name, _]| !name.is_empty()) {
+            parameters.push(usage.rewrite_parameter(name, value));
         }
         let parameters = parameters.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         frontend::startup_message(parameters, &mut self.to_server)?;
