@@ -20,7 +20,7 @@ use crate::scenario_text;
 use crate::summary::{Judgement, Run, Summary, describe_cluster};
 
 /// The maximum length of an experiment, in virtual time.
-pub(crate) const MAX_DURATION: Duration = Duration::from_secs(60 * 60);
+pub(crate) const MAX_DURATION: Duration = Duration::from_hours(1);
 
 /// The maximum number of paused simulations to cache. An evicted simulation is replayed from the
 /// start when needed.

@@ -219,7 +219,7 @@ fn time(text: &str) -> Result<Duration, String> {
 
 fn seeds(text: &str) -> Result<(u64, u64), String> {
     let (from, to) = text.split_once("..").unwrap_or((text, text));
-    match (from.parse(), to.strip_prefix('=').unwrap_or(to).parse()) {
+    match (from.parse(), to.trim_prefix('=').parse()) {
         (Ok(from), Ok(to)) if from <= to && to - from < MAX_SEEDS => Ok((from, to)),
         (Ok(from), Ok(to)) if from <= to => {
             Err(format!("more than {MAX_SEEDS} seeds; split the range"))

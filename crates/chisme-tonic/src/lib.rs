@@ -341,7 +341,7 @@ fn grpc_timeout(headers: &http::HeaderMap) -> Option<Duration> {
     let text = headers.get("grpc-timeout")?.to_str().ok()?;
     let (number, unit) = text.split_at(text.len().checked_sub(1)?);
     let unit = match unit {
-        "H" => Duration::from_secs(3_600),
+        "H" => Duration::from_hours(1),
         "M" => Duration::from_secs(60),
         "S" => Duration::from_secs(1),
         "m" => Duration::from_millis(1),

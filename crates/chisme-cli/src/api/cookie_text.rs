@@ -24,7 +24,7 @@ impl fmt::Debug for CookieText {
 }
 
 impl std::str::FromStr for CookieText {
-    type Err = std::convert::Infallible;
+    type Err = !;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Ok(Self(text.to_owned()))

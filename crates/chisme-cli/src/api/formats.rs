@@ -52,7 +52,7 @@ pub(crate) mod duration {
 
     /// Durations are capped at a century. The agent saves durations as text, and much larger values
     /// would fail to parse when loaded.
-    pub(crate) const MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+    pub(crate) const MAX: Duration = Duration::from_hours(100 * 365 * 24);
 
     /// Parses a duration, capping it at [`MAX`].
     pub(crate) fn parse(text: &str) -> Result<Duration, DurationError> {

@@ -251,7 +251,7 @@ impl EventStream {
 }
 
 /// Timeouts are capped at a year so that `Instant` cannot overflow.
-pub(super) const MAX_WAIT_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
+pub(super) const MAX_WAIT_TIMEOUT: Duration = Duration::from_hours(365 * 24);
 
 /// Returns a client for the agent that `target` selects.
 pub(crate) fn find_agent(target: &Target) -> anyhow::Result<Client> {

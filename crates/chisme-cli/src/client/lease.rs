@@ -1,7 +1,6 @@
 //! Keeps a service registered under a lease while a command runs.
 
 use std::cell::{Cell, RefCell};
-use std::convert::Infallible;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -56,7 +55,7 @@ impl<'a> Registration<'a> {
     }
 
     /// Registers the service and renews its lease forever. Keeps retrying if no agent is running.
-    pub(super) async fn keep(&self) -> Infallible {
+    pub(super) async fn keep(&self) -> ! {
         let mut printed_problem = String::new();
         loop {
             let problem = match self.renew().await {

@@ -15,7 +15,7 @@ pub(crate) struct Domain(String);
 impl Domain {
     /// Parses a domain. Returns `None` if it is invalid or too long.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let text = text.strip_suffix('.').unwrap_or(text);
+        let text = text.trim_suffix('.');
         if text.len() > MAX_DOMAIN_BYTES || !text.split('.').all(is_label) {
             return None;
         }

@@ -170,7 +170,7 @@ impl Directory {
 
 /// Shuffles `instances` so that an instance's chance of being first is proportional to its weight.
 fn shuffled(mut instances: Vec<&Instance>) -> Vec<&Instance> {
-    if instances.windows(2).all(|pair| pair[0].service.weight() == pair[1].service.weight()) {
+    if instances.array_windows().all(|[a, b]| a.service.weight() == b.service.weight()) {
         instances.shuffle(&mut rand::rng());
         return instances;
     }

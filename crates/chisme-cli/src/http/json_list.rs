@@ -1,6 +1,5 @@
 //! Streams long JSON lists so that only a small part is in memory at a time.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -65,7 +64,7 @@ impl LazyJson {
     /// Renders the body as the client reads it. `snapshot` is the one that it was built from.
     pub(super) fn stream(self, cluster: &Cluster, snapshot: &Arc<Snapshot>) -> Response {
         let retained = ResponseMemory::new(cluster, snapshot, self.own_bytes);
-        let parts = self.parts.map(Ok::<_, Infallible>);
+        let parts = self.parts.map(Ok::<_, !>);
         let body = Body::from_stream(futures_util::stream::iter(parts));
         (Extension(retained), [(header::CONTENT_TYPE, "application/json")], body).into_response()
     }

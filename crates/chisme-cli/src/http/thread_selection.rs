@@ -120,7 +120,6 @@ impl Chunks {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
     use std::io::{Read, Write};
     use std::net::{SocketAddr, TcpStream};
     use std::sync::{Arc, Barrier};
@@ -174,9 +173,7 @@ mod tests {
         expect_survival(|| {
             let router = Router::new().route("/handler", any(async || crash())).route(
                 "/body",
-                any(async || {
-                    Body::from_stream(stream::once(async { Ok::<_, Infallible>(crash()) }))
-                }),
+                any(async || Body::from_stream(stream::once(async { Ok::<_, !>(crash()) }))),
             );
             let addr = serve(router);
             for method in ["GET", "PUT"] {

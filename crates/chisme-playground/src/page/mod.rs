@@ -98,7 +98,7 @@ fn without_imports(module: &str) -> String {
     let mut script = String::new();
     for line in module.lines() {
         if !line.starts_with("import ") {
-            script += line.strip_prefix("export ").unwrap_or(line);
+            script += line.trim_prefix("export ");
             script.push('\n');
         }
     }

@@ -115,8 +115,7 @@ fn bytes_per_second(run: &Run<'_>) -> Option<f64> {
     }
     let mut node_seconds = 0.0;
     let mut bytes = 0;
-    for pair in run.part.counts.windows(2) {
-        let [(from, before), (to, after)] = pair else { continue };
+    for [(from, before), (to, after)] in run.part.counts.array_windows() {
         node_seconds += (to - from) as f64 / 1e6 * after.processes as f64;
         bytes += after.bytes - before.bytes;
     }

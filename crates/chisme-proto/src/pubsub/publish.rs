@@ -176,8 +176,8 @@ impl PubSub {
             NodeState::Joining => PublishError::NotJoined,
             _ => PublishError::Busy,
         };
-        while self.outbox.waiting.front().is_some_and(|one| now - one.since >= PUBLISH_TIMEOUT)
-            && let Some(late) = self.outbox.waiting.pop_front()
+        while let Some(late) =
+            self.outbox.waiting.pop_front_if(|one| now - one.since >= PUBLISH_TIMEOUT)
         {
             answer(late.request, Err(error), cx);
         }

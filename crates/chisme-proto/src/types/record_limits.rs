@@ -156,7 +156,7 @@ fn is_address(text: &str) -> bool {
     if text.parse::<IpAddr>().is_ok() {
         return true;
     }
-    let host = text.strip_suffix('.').unwrap_or(text);
+    let host = text.trim_suffix('.');
     // Reject all-numeric names, which are most likely mistyped IPv4 addresses.
     let is_numeric = host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     host.len() <= MAX_HOST_BYTES && !is_numeric && host.split('.').all(is_label)

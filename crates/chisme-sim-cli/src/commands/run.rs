@@ -57,11 +57,10 @@ pub(crate) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
 fn reject_duplicate_names(loaded: &[Loaded]) -> Result<(), UsageError> {
     let mut names: Vec<&str> = loaded.iter().map(|one| one.scenario.name.as_str()).collect();
     names.sort_unstable();
-    for pair in names.windows(2) {
-        if pair[0] == pair[1] {
+    for [name, next] in names.array_windows() {
+        if name == next {
             return Err(UsageError::new(format!(
-                "two of the selected scenarios are named {:?}: run them separately, or rename one file",
-                pair[0]
+                "two of the selected scenarios are named {name:?}: run them separately, or rename one file"
             )));
         }
     }

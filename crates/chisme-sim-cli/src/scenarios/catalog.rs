@@ -176,7 +176,7 @@ impl Catalog {
 }
 
 fn relative<'a>(root: &Path, path: &'a Path) -> &'a Path {
-    path.strip_prefix(root).unwrap_or(path)
+    path.trim_prefix(root)
 }
 
 fn is_hidden(path: &Path) -> bool {

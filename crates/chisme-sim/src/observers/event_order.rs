@@ -99,7 +99,7 @@ fn compare_one(view: &View, name: &NodeName, held: Option<&MemberView>) -> Resul
 /// Compares the event-derived `view` with the node's own snapshot.
 fn compare(view: &View, snapshot: &[MemberView]) -> Result<(), String> {
     // The snapshot is sorted by name hash, so duplicates are adjacent.
-    if snapshot.windows(2).any(|pair| pair[0].name == pair[1].name) {
+    if snapshot.array_windows().any(|[a, b]| a.name == b.name) {
         return Err("the snapshot has a name twice".to_owned());
     }
     let mut held = Vec::new();

@@ -183,7 +183,7 @@ fn nodes_in(zone: &str, count: usize, zones: &[String]) -> Vec<usize> {
 
 /// Returns the number of the node called `name`: 2 for `n2`, or for its full name `n2@sim`.
 fn number_of(name: &str) -> Option<usize> {
-    let label = name.strip_suffix("@sim").unwrap_or(name);
+    let label = name.trim_suffix("@sim");
     label.strip_prefix('n')?.parse().ok()
 }
 

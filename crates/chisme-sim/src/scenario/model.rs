@@ -166,7 +166,7 @@ fn range<'de, D: Deserializer<'de>, T: TryFrom<u64>>(
     let text = String::deserialize(from)
         .map_err(|_| D::Error::custom("expected a range as a string, such as \"1..50\""))?;
     let (first, last) = text.split_once("..").unwrap_or((&text, &text));
-    let last = last.strip_prefix('=').unwrap_or(last);
+    let last = last.trim_prefix('=');
     let (Ok(first), Ok(last)) = (first.parse::<u64>(), last.parse::<u64>()) else {
         return Err(D::Error::custom(format!("{text:?} is not a range such as \"1..50\"")));
     };

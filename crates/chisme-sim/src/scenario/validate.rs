@@ -29,7 +29,7 @@ const MAX_POINTS: usize = 10_000;
 
 /// The maximum warm-up time before the faults start. Simulating 32 nodes for a day takes about a
 /// minute.
-const MAX_AGE: Duration = Duration::from_secs(24 * 60 * 60);
+const MAX_AGE: Duration = Duration::from_hours(24);
 
 /// The maximum number of datagrams per second that an attacker sends to one node.
 const MAX_RATE: u32 = 10_000;

@@ -55,5 +55,5 @@ pub fn describe_cause(cause: &DownCause) -> String {
 /// Returns a node's label, which is its name without the `@sim` suffix.
 pub(crate) fn label(name: &NodeName) -> String {
     let text = name.as_str();
-    text.strip_suffix("@sim").unwrap_or(text).to_owned()
+    text.trim_suffix("@sim").to_owned()
 }

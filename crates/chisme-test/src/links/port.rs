@@ -151,8 +151,7 @@ impl Transport for Port {
             self.enqueue(datagram);
         }
         let now = self.clock.elapsed();
-        let has_arrived = self.in_flight.front().is_some_and(|first| first.arrives <= now);
-        let arrived = if has_arrived { self.in_flight.pop_front() } else { None };
+        let arrived = self.in_flight.pop_front_if(|first| first.arrives <= now);
         let Datagram { from, bytes, arrives } = arrived.ok_or(io::ErrorKind::WouldBlock)?;
         buffer[..bytes.len()].copy_from_slice(&bytes);
         Ok(Received { age: Some(now - arrives), ..Received::one(from, bytes.len()) })

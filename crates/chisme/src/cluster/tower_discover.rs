@@ -2,7 +2,6 @@
 //! `tower::balance`.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -77,7 +76,7 @@ fn location(instance: &Instance) -> Location {
 }
 
 impl<S: Unpin, F: FnMut(&Instance) -> S + Unpin> Stream for Discovery<S, F> {
-    type Item = Result<Change<(NodeName, String), S>, Infallible>;
+    type Item = Result<Change<(NodeName, String), S>, !>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {

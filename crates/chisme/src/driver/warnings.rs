@@ -18,7 +18,7 @@ const MIN_FAILURES: u64 = 5;
 const FAILURE_MEMORY: Duration = Duration::from_secs(30);
 
 /// The minimum interval between reports of one kind of warning.
-const REPORT_INTERVAL: Duration = Duration::from_secs(3_600);
+const REPORT_INTERVAL: Duration = Duration::from_hours(1);
 
 #[derive(Default)]
 pub(super) struct Warnings {

@@ -111,7 +111,7 @@ fn scan(mut file: impl BufRead, found: &mut BTreeMap<Key, Vec<IpAddr>>) {
 }
 
 fn without_final_dot(name: &[u8]) -> &[u8] {
-    name.strip_suffix(b".").unwrap_or(name)
+    name.trim_suffix(b".")
 }
 
 #[cfg(test)]

@@ -145,7 +145,7 @@ fn host_name(text: &str) -> Result<String, &'static str> {
     if text.len() > 253 {
         return Err(WRONG_LENGTH);
     }
-    for label in text.strip_suffix('.').unwrap_or(text).split('.') {
+    for label in text.trim_suffix('.').split('.') {
         if label.is_empty() || label.len() > 63 {
             return Err(WRONG_LENGTH);
         }

@@ -57,7 +57,7 @@ mod tests {
     #[tokio::test]
     async fn alarm_follows_its_latest_deadline() {
         for mut alarm in [Alarm::new(), Alarm::of_runtime()] {
-            let distant = Instant::now() + Duration::from_secs(3_600);
+            let distant = Instant::now() + Duration::from_hours(1);
             assert!(timeout(Duration::from_millis(1), alarm.wait(distant)).await.is_err());
             let soon = Instant::now() + Duration::from_millis(20);
             // The second iteration covers a deadline that has already passed.

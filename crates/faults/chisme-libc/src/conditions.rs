@@ -18,7 +18,7 @@ use super::time::{futex, to_clock};
 
 /// A condition variable does not reveal its clock, but the simulated clocks are decades apart: the
 /// monotonic one shows days, and the wall clock over 50 years.
-const LATEST_MONOTONIC: Duration = Duration::from_secs(25 * 365 * 24 * 3_600);
+const LATEST_MONOTONIC: Duration = Duration::from_hours(25 * 365 * 24);
 
 /// The simulated threads that wait, one entry for each.
 static WAITERS: Mutex<Vec<Arc<Waiter>>> = Mutex::new(Vec::new());

@@ -50,7 +50,6 @@ pub(super) async fn check(dialer: &Dialer, server: &str, service: &str) -> Resul
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use chisme::internal::{Resolver, ResolverSettings};
     use hyper::Response;
@@ -61,7 +60,7 @@ mod tests {
     use super::*;
 
     /// A health endpoint that reports SERVING for `billing`, and NOT_SERVING for anything else.
-    async fn answer_health(request: Request<Incoming>) -> Result<Response<BoxBody>, Infallible> {
+    async fn answer_health(request: Request<Incoming>) -> Result<Response<BoxBody>, !> {
         assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
         let message = request.into_body().collect().await.expect("a message").to_bytes();
         let state = if message.ends_with(b"billing") { 1 } else { 2 };
@@ -73,7 +72,7 @@ mod tests {
         Ok(Response::new(message.with_trailers(async { Some(Ok(trailers)) }).boxed()))
     }
 
-    type BoxBody = http_body_util::combinators::BoxBody<Bytes, Infallible>;
+    type BoxBody = http_body_util::combinators::BoxBody<Bytes, !>;
 
     #[tokio::test]
     async fn grpc_check_passes_only_when_serving() {

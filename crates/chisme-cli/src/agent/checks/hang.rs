@@ -259,7 +259,7 @@ mod tests {
     #[tokio::test]
     async fn server_is_slow_after_a_second_until_it_reacts_in_time() {
         let server = Server::new().await;
-        let mut watch = HangWatch::new(Reaction::Reacts, Duration::from_secs(3_600));
+        let mut watch = HangWatch::new(Reaction::Reacts, Duration::from_hours(1));
         let started = Instant::now();
         assert_eq!((server.check(&mut watch).await, watch.slowness()), (Ok(()), None));
         expect_change(&mut watch).await;
@@ -291,7 +291,7 @@ mod tests {
     async fn check_does_not_fill_the_queue_of_a_busy_server() {
         let server = Server::new().await;
         for reaction in [Reaction::Reacts, Reaction::Silent] {
-            let mut watch = HangWatch::new(reaction, Duration::from_secs(3_600));
+            let mut watch = HangWatch::new(reaction, Duration::from_hours(1));
             assert!(watch.needs_connection());
             _ = server.check(&mut watch).await;
             assert!(!watch.needs_connection());

@@ -18,7 +18,7 @@ use crate::api::health_check::{CheckPlan, CheckTarget};
 /// The lower bound to which [`CheckPlan::interval`] is clamped.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_hours(24);
 
 /// How often a [quiet](CheckPlan::quiet) check runs while it is slow or fails.
 const QUIET_RETRY_INTERVAL: Duration = Duration::from_secs(1);

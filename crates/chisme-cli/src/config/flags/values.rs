@@ -90,7 +90,7 @@ pub(super) fn lease(text: &str) -> Result<Duration, String> {
 }
 
 /// The maximum value of `--dns-ttl`.
-const MAX_DNS_TTL: Duration = Duration::from_secs(24 * 3600);
+const MAX_DNS_TTL: Duration = Duration::from_hours(24);
 
 /// Parses `--dns-domain`.
 pub(super) fn domain(text: &str) -> Result<Domain, String> {

@@ -20,8 +20,8 @@ use crate::http::extract::HandlerState;
 use crate::http::service_entries::{self, Entry};
 
 /// How long a blocking query waits by default and at most, as in Consul.
-const DEFAULT_WAIT: Duration = Duration::from_secs(5 * 60);
-const MAX_WAIT: Duration = Duration::from_secs(10 * 60);
+const DEFAULT_WAIT: Duration = Duration::from_mins(5);
+const MAX_WAIT: Duration = Duration::from_mins(10);
 
 /// The maximum total number of `tag` and `node-meta` parameters. This bounds CPU time, since every
 /// filter is checked against every instance.

@@ -1,6 +1,5 @@
 //! Streams the event log as server-sent events.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::extract::{Query, State};
@@ -43,7 +42,7 @@ pub(crate) async fn events(
     let stream = futures_util::stream::unfold(reader, async |mut reader| {
         let (id, line) = reader.next().await?;
         let event = Event::default().id(id).event(line.event.to_string()).json_data(&line);
-        Some((Ok::<_, Infallible>(event.expect("a line is valid JSON")), reader))
+        Some((Ok::<_, !>(event.expect("a line is valid JSON")), reader))
     });
     Sse::new(stream).keep_alive(KeepAlive::new().interval(KEEP_ALIVE_INTERVAL)).into_response()
 }

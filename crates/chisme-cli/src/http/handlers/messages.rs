@@ -1,6 +1,5 @@
 //! Publishes messages and streams them to subscribers as server-sent events.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::Json;
@@ -56,7 +55,7 @@ pub(crate) async fn messages(
             // This gives the client a position to resume from after a disconnect.
             Event::default().id(reader.position())
         };
-        Some((Ok::<_, Infallible>(event), (reader, KEEP_ALIVE_INTERVAL)))
+        Some((Ok::<_, !>(event), (reader, KEEP_ALIVE_INTERVAL)))
     });
     Sse::new(stream).into_response()
 }

@@ -220,8 +220,8 @@ impl Ongoing {
         if swap_addresses {
             // Rotate the addresses: each machine takes the address of the next machine, wrapping
             // around at the end.
-            for pair in self.nodes.windows(2) {
-                world.exchange_addresses(pair[0], pair[1]);
+            for &[node, next] in self.nodes.array_windows() {
+                world.exchange_addresses(node, next);
             }
         }
         for &node in &self.nodes {

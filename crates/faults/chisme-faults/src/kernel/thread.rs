@@ -11,7 +11,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 
 /// The monotonic clock at the start of a run. Code may subtract from an `Instant`.
-const UPTIME: Duration = Duration::from_secs(30 * 24 * 3_600);
+const UPTIME: Duration = Duration::from_hours(30 * 24);
 
 /// After this many readings without a wait, each further one takes [`SPIN_STEP`]. So a loop that
 /// waits for the clock ends, such as the calibration of quanta.

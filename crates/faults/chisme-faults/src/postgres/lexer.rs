@@ -58,7 +58,7 @@ impl<'a> Token<'a> {
         };
         let start = self.text.find(quote).unwrap_or(0) + quote.len();
         let rest = &self.text[start..];
-        start..start + rest.strip_suffix(quote).unwrap_or(rest).len()
+        start..start + rest.trim_suffix(quote).len()
     }
 }
 

@@ -164,7 +164,7 @@ fn may_write(statement: &[Token<'_>]) -> bool {
 }
 
 fn has_pair(statement: &[Token<'_>], first: &str, second: &str) -> bool {
-    statement.windows(2).any(|pair| pair[0].is(first) && pair[1].is(second))
+    statement.array_windows().any(|[a, b]| a.is(first) && b.is(second))
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ async fn main() -> anyhow::Result<()> {
         listen_addr: addr,
         seed_nodes: seeds,
         failure_detector_config: detector,
-        marked_for_deletion_grace_period: Duration::from_secs(15 * 60),
+        marked_for_deletion_grace_period: Duration::from_mins(15),
         catchup_callback: None,
         extra_liveness_predicate: None,
         protocol_version: ProtocolVersion::V1,

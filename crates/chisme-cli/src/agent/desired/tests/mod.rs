@@ -153,7 +153,7 @@ fn spec(body: Value) -> ServiceSpec {
 }
 
 fn ttl_check(id: &str, health: Health) -> NewCheck {
-    let kind = CheckKind::Ttl(Duration::from_secs(3_600));
+    let kind = CheckKind::Ttl(Duration::from_hours(1));
     NewCheck { definition: CheckDefinition::new(id.to_owned(), kind), health }
 }
 
