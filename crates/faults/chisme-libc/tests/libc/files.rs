@@ -1,8 +1,12 @@
 //! Tests the locks and times of files.
 
+use std::ffi::CString;
 use std::fs::{self, File};
 use std::future::pending;
 use std::io::Write;
+use std::os::fd::FromRawFd;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -38,6 +42,28 @@ fn times_of_files_follow_the_simulation() {
         expect_about(age(&renamed)?, secs(3_600));
         fs::write(&renamed, "")?;
         expect_about(age(&renamed)?, secs(0));
+        Ok(())
+    });
+}
+
+/// The standard library calls `open64`, but C code such as SQLite may call `open`.
+#[test]
+fn file_from_open_has_its_mode_and_a_simulated_time() {
+    simulate(1, async |_| {
+        sleep(secs(100)).await;
+        let folder = tempfile::tempdir()?;
+        let path = folder.path().join("journal");
+        let c_path = CString::new(path.as_os_str().as_bytes())?;
+        // SAFETY: `c_path` is a C string, and `O_CREAT` comes with a mode.
+        let descriptor =
+            unsafe { libc::open(c_path.as_ptr(), libc::O_CREAT | libc::O_RDWR, 0o500) };
+        assert!(descriptor >= 0);
+        // SAFETY: Nothing else owns the descriptor.
+        let file = unsafe { File::from_raw_fd(descriptor) };
+
+        sleep(secs(10)).await;
+        assert_eq!(file.metadata()?.mode() & 0o777, 0o500);
+        expect_about(age(&path)?, secs(10));
         Ok(())
     });
 }
