@@ -1,5 +1,7 @@
 //! Tests how a service observes members and their records, and what a stopped node reports.
 
+use std::assert_matches;
+
 use chisme::{
     Builder, Change, Cluster, Event, Events, ListChange, Member, NodeState, NotReady, Service,
 };
@@ -47,15 +49,15 @@ async fn up_down_and_left_events_carry_the_initial_tags() {
     let a = start(&network, "a").await;
     let mut events = a.events();
     let _b = start(&network, "b").await;
-    assert!(matches!(next(&mut events).await, Event::Up(b) if rpc(&b) == Some("b:7000")));
+    assert_matches!(next(&mut events).await, Event::Up(b) if rpc(&b) == Some("b:7000"));
     let c = start(&network, "c").await;
-    assert!(matches!(next(&mut events).await, Event::Up(c) if rpc(&c) == Some("c:7000")));
+    assert_matches!(next(&mut events).await, Event::Up(c) if rpc(&c) == Some("c:7000"));
     sleep(secs(10)).await;
 
     network.kill("b");
-    assert!(matches!(next(&mut events).await, Event::Down(b) if rpc(&b) == Some("b:7000")));
+    assert_matches!(next(&mut events).await, Event::Down(b) if rpc(&b) == Some("b:7000"));
     c.leave().await;
-    assert!(matches!(next(&mut events).await, Event::Left(c) if rpc(&c) == Some("c:7000")));
+    assert_matches!(next(&mut events).await, Event::Left(c) if rpc(&c) == Some("c:7000"));
     let snapshot = a.snapshot();
     let departed: Vec<_> = snapshot.departed().iter().map(rpc).collect();
     assert_eq!(departed, [Some("b:7000"), Some("c:7000")]);
@@ -118,11 +120,11 @@ async fn member_watch_follows_the_member_list() {
 
     let b = start(&network, "b").await;
     let changes = watch.next_changes().await.expect("the node is running");
-    assert!(matches!(&changes[..], [ListChange::Added(b)] if rpc(b) == Some("b:7000")));
+    assert_matches!(&changes[..], [ListChange::Added(b)] if rpc(b) == Some("b:7000"));
 
     b.edit_tags(|tags| tags.insert("rpc", "b:7001")).await.expect("a valid tag");
     let changes = watch.next_changes().await.expect("the node is running");
-    assert!(matches!(&changes[..], [ListChange::Changed(b)] if rpc(b) == Some("b:7001")));
+    assert_matches!(&changes[..], [ListChange::Changed(b)] if rpc(b) == Some("b:7001"));
 
     // A restart between two reads is reported as a removal followed by an addition.
     b.leave().await;

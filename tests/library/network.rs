@@ -1,5 +1,6 @@
 //! Tests that the in-memory network's faults work as documented, and that runs are reproducible.
 
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -65,7 +66,7 @@ async fn one_way_partition_leaves_the_other_direction_open() {
     network.partition_oneway(&["e"], &["a", "b", "c", "d"]);
     let mut messages = nodes[4].subscribe("news");
     nodes[0].publish("news", "hello").await.expect("others confirm it");
-    assert!(matches!(messages.next().await, Some(chisme::Received::Message(_))));
+    assert_matches!(messages.next().await, Some(chisme::Received::Message(_)));
     sleep(secs(15)).await;
     assert_eq!(view(&nodes[0]), "abcd");
 }
@@ -107,7 +108,7 @@ async fn ports_behave_as_on_a_real_host() {
     let [host, _seed] = ["a", "b"].map(|name| network.host(name));
     let at = |addr: &str| node("a", host.clone()).bind(addr.parse().expect("an address")).start();
     let first = at("0.0.0.0:5000").await.expect("the port is free");
-    assert!(matches!(at("0.0.0.0:5000").await, Err(StartError::Bind { .. })));
+    assert_matches!(at("0.0.0.0:5000").await, Err(StartError::Bind { .. }));
     drop(first);
     at("0.0.0.0:5000").await.expect("the port is free again");
 }

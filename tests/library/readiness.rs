@@ -1,5 +1,7 @@
 //! Tests when a node becomes ready, and what it says until then.
 
+use std::assert_matches;
+
 use chisme::internal::{BuilderExt, ClusterExt};
 use chisme::seed::{Contact, SeedError, SeedFuture, SeedSource};
 use chisme::{Builder, Cluster, Cookie, ErrorKind, NotReady, Service, Stopped};
@@ -199,15 +201,15 @@ async fn node_that_cannot_join_gives_the_reason_instead_of_a_list() {
     let mut watch = stranger.watch("web");
     assert!(timeout(secs(60), watch.next()).await.is_err());
     assert_eq!((stranger.snapshot().members().len(), stranger.instances("web").len()), (1, 0));
-    assert!(matches!(timeout(millis(1), stranger.events().next()).await, Ok(Some(_))));
-    assert!(matches!(timeout(millis(1), stranger.diagnostics()).await, Ok(Ok(_))));
+    assert_matches!(timeout(millis(1), stranger.events().next()).await, Ok(Some(_)));
+    assert_matches!(timeout(millis(1), stranger.diagnostics()).await, Ok(Ok(_)));
     let reason = NotReady::SeedIgnoresNode(nodes[0].local_addrs()[0]);
     let error = stranger.wait_for_members(1, secs(1)).await.expect_err("not ready");
     assert_eq!(error.kind(), ErrorKind::NotReady);
     assert_eq!(error.to_string(), format!("the node is not ready after 1s: {reason}"));
 
     let (ready, list, ()) = tokio::join!(stranger.ready(), watch.next(), stranger.leave());
-    assert!(matches!((ready, list), (Err(Stopped { .. }), None)));
+    assert_matches!((ready, list), (Err(Stopped { .. }), None));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,6 @@
 //! The contracts of `Candidacy`, `Leader` and `Owners`: cancellation, sharing and errors.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -279,7 +280,7 @@ async fn waits_end_when_the_node_stops() {
     let candidacy =
         cluster.candidacy("job", Quorum::majority_of(3)).await.expect("valid arguments");
     let (elected, ()) = tokio::join!(biased; candidacy.elected(), cluster.stop());
-    assert!(matches!(elected, Err(Stopped { .. })));
+    assert_matches!(elected, Err(Stopped { .. }));
     assert_eq!(
         cluster.lead("other", Quorum::allow_split_brain()).await.expect_err("stopped").kind(),
         ErrorKind::Stopped

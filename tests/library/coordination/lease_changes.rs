@@ -1,6 +1,7 @@
 //! Tests canaries, rollbacks and rollouts that change the lease. The lab checks throughout that
 //! there are no two leaders or owners.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use chisme::{JobProblem, Quorum, QuorumConflict};
@@ -85,7 +86,7 @@ async fn leader_keeps_its_term_and_its_stop_time_with_shorter_votes() {
     assert_eq!((lab.leader(), lab.observed().terms.len()), (Some("a"), terms));
     lab.network.partition(&["a"], &["b", "c"]);
     sleep(secs(3)).await;
-    assert!(matches!(lab.leader(), Some("b" | "c")));
+    assert_matches!(lab.leader(), Some("b" | "c"));
 }
 
 #[derive(Debug, Default)]

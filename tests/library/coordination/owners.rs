@@ -1,5 +1,7 @@
 //! Tests how keys are assigned to instances and handed over.
 
+use std::assert_matches;
+
 use chisme::internal::ClusterExt;
 use chisme::{MAX_OWNERS, Owners, Quorum, Service, ServiceStatus, select};
 use chisme_sim::{millis, secs};
@@ -186,7 +188,7 @@ async fn keys_that_leave_and_return_between_two_calls_are_a_change() {
 
     lab.network.partition(&["a"], &["b", "c"]);
     sleep(secs(3)).await;
-    assert!(matches!(lab.owners_of(key)[..], ["b" | "c"]));
+    assert_matches!(lab.owners_of(key)[..], ["b" | "c"]);
     lab.network.heal();
     sleep(secs(5)).await;
     assert_eq!(lab.owners_of(key), ["a"]);

@@ -1,6 +1,8 @@
 //! With `require_seeds`, a node becomes ready only in the right cluster. In these tests, the seed
 //! resolves to every node, like a Kubernetes headless service.
 
+use std::assert_matches;
+
 use chisme_proto::NotReady;
 use chisme_sim::{SimCluster, few_seeds, keys, millis, secs, seeds};
 use rand::rngs::ChaCha8Rng;
@@ -82,7 +84,7 @@ fn stuck_strangers_do_not_block_a_restart_of_all_good_nodes() {
         let mut cluster = with_good_nodes(seed);
         start_all(&mut cluster, &BAD);
         cluster.run_for(secs(30 + seed));
-        assert!(matches!(cluster.connectivity("b0").not_ready, Some(NotReady::SeedIgnoresNode(_))));
+        assert_matches!(cluster.connectivity("b0").not_ready, Some(NotReady::SeedIgnoresNode(_)));
         for label in GOOD {
             cluster.kill(label);
         }

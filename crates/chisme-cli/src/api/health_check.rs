@@ -276,6 +276,8 @@ impl From<CheckTarget> for String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -309,7 +311,7 @@ mod tests {
     #[test]
     fn url_is_rejected_if_its_saved_text_would_be_too_long() {
         let url = format!("http://db?{}", "x".repeat(MAX_CHECK_BYTES - "http://db?".len()));
-        assert!(matches!(url.parse::<CheckTarget>(), Err(ParseCheckError::TooLong(2049))));
+        assert_matches!(url.parse::<CheckTarget>(), Err(ParseCheckError::TooLong(2049)));
     }
 
     #[test]

@@ -199,6 +199,8 @@ impl Timers {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const TOLERANCE: Duration = Duration::from_millis(500);
@@ -214,9 +216,9 @@ mod tests {
         timers.set(Timer::Ping(RequestId(2)), at(1_500));
         assert_eq!(timers.shift_if_late(at(1_500), TOLERANCE), None);
         assert_eq!(timers.shift_if_late(at(5_000), TOLERANCE), Some(Duration::from_secs(4)));
-        assert!(matches!(timers.pop_due(at(5_000)), Some(Timer::Reconnect)));
+        assert_matches!(timers.pop_due(at(5_000)), Some(Timer::Reconnect));
         assert!(timers.pop_due(at(5_499)).is_none());
-        assert!(matches!(timers.pop_due(at(5_500)), Some(Timer::Ping(RequestId(2)))));
+        assert_matches!(timers.pop_due(at(5_500)), Some(Timer::Ping(RequestId(2))));
     }
 
     #[test]
@@ -225,12 +227,12 @@ mod tests {
         timers.set(Timer::Verifier, at(1_000));
         timers.set(Timer::Gossip, at(1_200));
         assert_eq!(timers.shift_if_late(at(2_000), TOLERANCE), Some(Duration::from_secs(1)));
-        assert!(matches!(timers.pop_due(at(2_000)), Some(Timer::Verifier)));
-        assert!(matches!(timers.pop_due(at(2_000)), Some(Timer::Gossip)));
+        assert_matches!(timers.pop_due(at(2_000)), Some(Timer::Verifier));
+        assert_matches!(timers.pop_due(at(2_000)), Some(Timer::Gossip));
         timers.set(Timer::Verifier, at(3_000));
         timers.set(Timer::Gossip, at(3_200));
         assert_eq!(timers.shift_if_late(at(6_000), TOLERANCE), Some(Duration::from_secs(3)));
-        assert!(matches!(timers.pop_due(at(6_000)), Some(Timer::Verifier)));
+        assert_matches!(timers.pop_due(at(6_000)), Some(Timer::Verifier));
         assert!(timers.pop_due(at(6_000)).is_none());
     }
 
@@ -247,10 +249,10 @@ mod tests {
         timers.clear(Timer::Reconnect);
         assert_eq!(timers.next(), Some(at(10)));
         assert!(timers.pop_due(at(9)).is_none());
-        assert!(matches!(timers.pop_due(at(10)), Some(Timer::Ping(_))));
-        assert!(matches!(timers.pop_due(at(10)), Some(Timer::Gossip)));
-        assert!(matches!(timers.pop_due(at(10)), Some(Timer::Ping(RequestId(2)))));
-        assert!(matches!(timers.pop_due(at(10)), Some(Timer::AntiEntropy)));
+        assert_matches!(timers.pop_due(at(10)), Some(Timer::Ping(_)));
+        assert_matches!(timers.pop_due(at(10)), Some(Timer::Gossip));
+        assert_matches!(timers.pop_due(at(10)), Some(Timer::Ping(RequestId(2))));
+        assert_matches!(timers.pop_due(at(10)), Some(Timer::AntiEntropy));
         assert!(timers.pop_due(at(10)).is_none() && timers.next().is_none());
     }
 }

@@ -1,6 +1,7 @@
 //! Runs key ownership without the rest of a node, which is fast enough for thousands of handovers.
 //! After every input, all owners must know each other's claims.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
@@ -50,7 +51,7 @@ fn newcomer_owns_keys_before_its_claim_has_settled() {
     let mut world = World::with_one_owner();
     world.claim(2);
     world.run_for(100);
-    assert!(matches!(world.own_claim(2), Some(OwnClaim::Confirmed(_))));
+    assert_matches!(world.own_claim(2), Some(OwnClaim::Confirmed(_)));
 }
 
 /// The only voter that the owner and the newcomer share has forgotten the owner's claim.
@@ -65,11 +66,11 @@ fn restarted_voter_does_not_confirm_a_newcomer() {
     world.restart(voter);
     world.claim(newcomer);
     world.run_for(500);
-    assert!(matches!(world.own_claim(owner), Some(OwnClaim::Settled(_))));
+    assert_matches!(world.own_claim(owner), Some(OwnClaim::Settled(_)));
     assert_eq!(world.own_claim(newcomer), Some(OwnClaim::Settling));
 
     world.run_for(1_000);
-    assert!(matches!(world.own_claim(newcomer), Some(OwnClaim::Settled(_))));
+    assert_matches!(world.own_claim(newcomer), Some(OwnClaim::Settled(_)));
 }
 
 #[test]
@@ -82,7 +83,7 @@ fn newcomer_waits_a_lease_for_an_owner_that_only_one_voter_lists() {
     world.run_for(900);
     assert_eq!(world.own_claim(newcomer), Some(OwnClaim::Settling));
     world.run_for(400);
-    assert!(matches!(world.own_claim(newcomer), Some(OwnClaim::Settled(_))));
+    assert_matches!(world.own_claim(newcomer), Some(OwnClaim::Settled(_)));
 }
 
 /// Returns the random seeds to run. `CHISME_SIM_SEED` selects one, or a range such as `0..999`.

@@ -1,5 +1,6 @@
 //! Member table tests: update precedence, slot reuse, the published view, counters and digests.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use proptest::prelude::{any, prop, proptest};
@@ -89,7 +90,7 @@ fn leave_after_down_names_the_process_that_was_seen_up() {
     apply(&mut members, successor, MemberState::Down, 0);
     let left = Status::new(MemberState::Left, 0);
     let change = members.apply(successor, left, Details::default(), at(1)).expect("it is newer");
-    assert!(matches!(&change.events[..], [Event::Left(member)] if member.session == id.session));
+    assert_matches!(&change.events[..], [Event::Left(member)] if member.session == id.session);
 }
 
 #[test]
@@ -147,13 +148,13 @@ fn published_view_follows_reported_events() {
     assert_eq!(shown(&members), None);
     let alive = Status::new(MemberState::Alive, 0);
     let change = members.apply(id, alive, Details::default(), at(1)).expect("the member is new");
-    assert!(matches!(change.events[..], [Event::Up(_)]));
+    assert_matches!(change.events[..], [Event::Up(_)]);
     assert_eq!(
         shown(&members),
         Some((MemberState::Alive, id.session, Endpoints::default(), at(1)))
     );
     let moved = Endpoints::one("10.0.0.1:1".parse().expect("valid"));
-    assert!(matches!(members.set_primaries(&id, &moved)[..], [Event::Updated(..)]));
+    assert_matches!(members.set_primaries(&id, &moved)[..], [Event::Updated(..)]);
     let next = Id { session: Session::from_u64(6), ..id };
     let change =
         members.apply(next, alive, Details::default(), at(3)).expect("the session is newer");

@@ -310,6 +310,8 @@ impl Group {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use rand::SeedableRng;
     use rand::rngs::ChaCha8Rng;
@@ -338,7 +340,7 @@ mod tests {
         assert_eq!(resolve("node[0]+zone:b"), [0, 1, 3, 5]);
         assert_eq!(resolve("random(3)").len(), 3);
         assert_eq!(resolve("random(3) in zone:b"), [1, 3, 5]);
-        assert!(matches!(resolve("random(1) in zone:b")[..], [1 | 3 | 5]));
+        assert_matches!(resolve("random(1) in zone:b")[..], [1 | 3 | 5]);
     }
 
     #[test]

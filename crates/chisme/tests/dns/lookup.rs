@@ -1,5 +1,6 @@
 //! Tests the results and errors of a single lookup.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::sync::mpsc;
 use std::time::{Duration, SystemTime};
@@ -208,7 +209,7 @@ async fn errors_are_distinguished() {
     // By default, systemd-resolved refuses queries for single-label names, so REFUSED counts as
     // NXDOMAIN for such names. For other names, it is a server failure.
     assert_eq!(error("short").await, SeedError::NoSuchName);
-    assert!(matches!(error("long.test").await, SeedError::ServerFailure(_)));
+    assert_matches!(error("long.test").await, SeedError::ServerFailure(_));
     assert_eq!(error("missing.test").await, SeedError::NoSuchName);
     assert_eq!(error("_missing._udp.test").await, SeedError::NoSuchName);
     assert_eq!(error("mail.test").await, SeedError::NoData);
@@ -218,8 +219,8 @@ async fn errors_are_distinguished() {
         error("_mute._udp.test").await.to_string(),
         "its SRV target mute.test. does not resolve: no answer in time"
     );
-    assert!(matches!(error("sick.test").await, SeedError::ServerFailure(_)));
-    assert!(matches!(error("not-in-the-zone.example").await, SeedError::ServerFailure(_)));
+    assert_matches!(error("sick.test").await, SeedError::ServerFailure(_));
+    assert_matches!(error("not-in-the-zone.example").await, SeedError::ServerFailure(_));
     assert_eq!(error("mute.test").await, SeedError::Timeout);
     server.stop().await;
     let gone = error("sick.test").await;

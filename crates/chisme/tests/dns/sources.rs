@@ -1,5 +1,6 @@
 //! Tests static, channel and file seed sources, and sources that misbehave.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
@@ -68,7 +69,7 @@ async fn failing_source_does_not_affect_others() {
     assert_eq!(found, [contact(addr("10.0.0.1:1"))]);
     let status = seeds.status();
     assert_eq!(status[0].last, SeedOutcome::Failed(SeedError::Timeout));
-    assert!(matches!(status[1].last, SeedOutcome::Failed(SeedError::Other(_))));
+    assert_matches!(status[1].last, SeedOutcome::Failed(SeedError::Other(_)));
     assert_eq!(status[2].last, SeedOutcome::Found(1));
 }
 
@@ -96,7 +97,7 @@ async fn file_is_reread_and_skips_bad_lines() {
     let file = std::env::temp_dir().join(format!("chisme-seeds-{}", std::process::id()));
     let seeds = Seeds::new(vec![Box::new(FileSeeds::new(file.clone(), resolver))]);
     assert_eq!(seeds.resolve_all(SystemTime::now).await, []);
-    assert!(matches!(seeds.status()[0].last, SeedOutcome::Failed(SeedError::Other(_))));
+    assert_matches!(seeds.status()[0].last, SeedOutcome::Failed(SeedError::Other(_)));
     std::fs::write(&file, "# ours\n\n10.0.0.1:1\nno seed\nmissing.test\nx.test:2\n")
         .expect("write the file");
     let mut found: Vec<SocketAddr> =

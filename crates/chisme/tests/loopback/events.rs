@@ -1,5 +1,7 @@
 //! Tests the content and order of the event stream.
 
+use std::assert_matches;
+
 use chisme::{Event, Events, MemberState};
 use tokio::time::timeout;
 
@@ -19,17 +21,17 @@ async fn next(events: &mut Events) -> Event {
 async fn stream_starts_with_snapshot_then_changes() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     let mut early = a.events();
-    assert!(matches!(next(&mut early).await, Event::Snapshot(s) if s.members().len() == 1));
+    assert_matches!(next(&mut early).await, Event::Snapshot(s) if s.members().len() == 1);
     join(&b, &a).await;
     let Event::Up(up) = next(&mut early).await else { panic!("not an Up") };
     assert_eq!((up.name.as_str(), up.state, up.is_local), ("b@h", MemberState::Alive, false));
 
     // A late subscriber finds the member in its snapshot and gets no `Up` event for it.
     let mut late = a.events();
-    assert!(matches!(next(&mut late).await, Event::Snapshot(s) if s.members().len() == 2));
+    assert_matches!(next(&mut late).await, Event::Snapshot(s) if s.members().len() == 2);
     b.leave().await;
-    assert!(matches!(next(&mut late).await, Event::Left(m) if m.name == "b@h"));
-    assert!(matches!(next(&mut early).await, Event::Left(_)));
+    assert_matches!(next(&mut late).await, Event::Left(m) if m.name == "b@h");
+    assert_matches!(next(&mut early).await, Event::Left(_));
 }
 
 #[tokio::test]
@@ -63,8 +65,8 @@ async fn slow_reader_gets_lagged_then_snapshot() {
     for n in 0..1_100 {
         a.edit_tags(|tags| tags.extend([("n", n.to_string())])).await.expect("a valid tag");
     }
-    assert!(matches!(next(&mut slow).await, Event::Lagged(lost) if lost > 0));
-    assert!(matches!(next(&mut slow).await, Event::Snapshot(s) if s.members().len() == 2));
+    assert_matches!(next(&mut slow).await, Event::Lagged(lost) if lost > 0);
+    assert_matches!(next(&mut slow).await, Event::Snapshot(s) if s.members().len() == 2);
 }
 
 #[tokio::test]
@@ -73,7 +75,7 @@ async fn the_stream_ends_with_the_node() {
     let mut events = a.events();
     next(&mut events).await;
     a.leave().await;
-    assert!(matches!(next(&mut events).await, Event::Stopped(chisme::StopReason::Left)));
+    assert_matches!(next(&mut events).await, Event::Stopped(chisme::StopReason::Left));
     drop(a);
     assert!(timeout(TIMEOUT, events.next()).await.expect("in time").is_none());
 }
@@ -83,9 +85,9 @@ async fn late_reader_still_gets_stopped() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     join(&b, &a).await;
     let mut late = a.events();
-    assert!(matches!(next(&mut late).await, Event::Snapshot(s) if s.members().len() == 2));
+    assert_matches!(next(&mut late).await, Event::Snapshot(s) if s.members().len() == 2);
     a.leave().await;
-    assert!(matches!(next(&mut late).await, Event::Stopped(chisme::StopReason::Left)));
+    assert_matches!(next(&mut late).await, Event::Stopped(chisme::StopReason::Left));
 }
 
 #[tokio::test]
@@ -93,8 +95,8 @@ async fn member_that_joins_before_the_first_read_gets_an_up() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     let mut events = a.events();
     join(&b, &a).await;
-    assert!(matches!(next(&mut events).await, Event::Snapshot(s) if s.members().len() == 1));
-    assert!(matches!(next(&mut events).await, Event::Up(m) if m.name == "b@h"));
+    assert_matches!(next(&mut events).await, Event::Snapshot(s) if s.members().len() == 1);
+    assert_matches!(next(&mut events).await, Event::Up(m) if m.name == "b@h");
 }
 
 #[tokio::test]
@@ -102,7 +104,7 @@ async fn subscribing_to_a_stopped_node_yields_stopped() {
     let a = started("a@h").await;
     a.stop().await;
     let mut events = a.events();
-    assert!(matches!(next(&mut events).await, Event::Snapshot(s) if s.members().is_empty()));
-    assert!(matches!(next(&mut events).await, Event::Stopped(chisme::StopReason::Stopped)));
+    assert_matches!(next(&mut events).await, Event::Snapshot(s) if s.members().is_empty());
+    assert_matches!(next(&mut events).await, Event::Stopped(chisme::StopReason::Stopped));
     assert!(events.next().await.is_none());
 }

@@ -1,5 +1,6 @@
 //! Tests starting, joining, leaving and dropping a node.
 
+use std::assert_matches;
 use std::net::UdpSocket;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -12,9 +13,9 @@ use super::{TIMEOUT, cookie, impatient, join, node, node_at, not_joined, started
 #[tokio::test]
 async fn start_rejects_invalid_settings() {
     let no_name = Cluster::builder("nobody@").cookie(cookie()).start().await;
-    assert!(matches!(no_name, Err(StartError::InvalidSetting(_))));
+    assert_matches!(no_name, Err(StartError::InvalidSetting(_)));
     let no_cookie = Cluster::builder("a@h").start().await;
-    assert!(matches!(no_cookie, Err(StartError::InvalidSetting(text)) if text.contains("cookie")));
+    assert_matches!(no_cookie, Err(StartError::InvalidSetting(text)) if text.contains("cookie"));
     let no_seed = Cluster::builder("a@h").cookie(cookie()).seed("not a seed").start().await;
     let error = no_seed.expect_err("the seed is invalid").to_string();
     assert!(error.contains("\"not a seed\""), "{error}");
@@ -61,7 +62,7 @@ async fn wrong_cookie_gets_no_response() {
     let other = Cookie::new("another cookie than theirs").expect("valid");
     let b = node("b@h", "127.0.0.1").cookie(other).start().await.expect("start the node");
     let to_a = a.local_addrs()[0].to_string();
-    assert!(matches!(not_joined(&b, &to_a).await, ContactResult::Ignored(_)));
+    assert_matches!(not_joined(&b, &to_a).await, ContactResult::Ignored(_));
     let counters = a.status().await.expect("the node is running").node.counters;
     assert!(counters.rejected(chisme::diagnostics::Rejection::UnknownKey) > 0);
     assert_eq!(counters.datagrams_sent, 0);

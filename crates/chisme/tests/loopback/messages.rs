@@ -1,5 +1,7 @@
 //! Tests publish and subscribe between real nodes.
 
+use std::assert_matches;
+
 use chisme::internal::ClusterExt;
 use chisme::{Cluster, Cookie, Messages, NodeState, PublishError, Received};
 use tokio::time::timeout;
@@ -59,7 +61,7 @@ async fn slow_reader_gets_one_missed() {
     }
     alone.publish("cache", "next").await.expect("a lone node can publish");
     assert_eq!(next_received(&mut messages).await, Received::Missed);
-    assert!(matches!(next_received(&mut messages).await, Received::Message(_)));
+    assert_matches!(next_received(&mut messages).await, Received::Message(_));
     assert_eq!(alone.state(), NodeState::First);
 }
 

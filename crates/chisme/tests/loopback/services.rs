@@ -1,5 +1,6 @@
 //! Tests that tags and services propagate between real nodes.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use chisme::internal::ClusterExt;
@@ -25,7 +26,7 @@ async fn tags_reach_own_snapshot_and_peers() {
     until(&b, |b| tag_of_a(b, "zone").as_deref() == Some("eu-1")).await;
 
     let mut events = b.events();
-    assert!(matches!(events.next().await, Some(Event::Snapshot(_))));
+    assert_matches!(events.next().await, Some(Event::Snapshot(_)));
     a.edit_tags(|tags| tags.insert("rack", "b7")).await.expect("a tag");
     assert_eq!(a.snapshot().local().tag("rack"), Some("b7"));
     until(&b, |b| tag_of_a(b, "rack").is_some()).await;

@@ -1,5 +1,6 @@
 //! Tests the `tower` feature on real nodes.
 
+use std::assert_matches;
 use std::future::poll_fn;
 use std::pin::Pin;
 
@@ -22,5 +23,5 @@ async fn instances_become_endpoints() {
     let Ok(Change::Insert((name, _id), addr)) = next().await else { panic!("nothing was removed") };
     assert_eq!((name.as_str(), addr.map(|addr| addr.port())), ("b@h", Some(80)));
     billing.drain().await.expect("drain the service");
-    assert!(matches!(next().await, Ok(Change::Remove((name, _id))) if name == "b@h"));
+    assert_matches!(next().await, Ok(Change::Remove((name, _id))) if name == "b@h");
 }

@@ -292,6 +292,8 @@ impl Streak {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use chisme::internal::{Resolver, ResolverSettings};
     use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
     use tokio::time::timeout;
@@ -373,7 +375,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let once = format!("mkdir '{}/first' && sleep 1.2", dir.path().display());
         follow(script(&once), Duration::from_secs(600), async |findings| {
-            assert!(matches!(findings.recv().await, Some(Finding::Slow(_))));
+            assert_matches!(findings.recv().await, Some(Finding::Slow(_)));
             let late = timeout(Duration::from_secs(60), findings.recv()).await;
             assert!(
                 matches!(late, Ok(Some(Finding::Result(late))) if late.health == Health::Passing)
@@ -388,7 +390,7 @@ mod tests {
         let twice =
             format!("cd '{}'; if mkdir 1 || mkdir 2; then sleep 600; fi", dir.path().display());
         follow(script(&twice), Duration::from_secs(600), async |findings| {
-            assert!(matches!(findings.recv().await, Some(Finding::Slow(_))));
+            assert_matches!(findings.recv().await, Some(Finding::Slow(_)));
             let passing = Finding::Result(CheckResult::new(Health::Passing, ""));
             let cleared = async { while findings.recv().await.as_ref() != Some(&passing) {} };
             timeout(Duration::from_secs(60), cleared).await.expect("the mark is cleared");

@@ -1,5 +1,7 @@
 //! Tests sessions under name conflicts and clock skew.
 
+use std::assert_matches;
+
 use super::network::setup::{START, addr, name, secs};
 use super::network::{Datagram, Network};
 use crate::wire::{Body, Kind, Notice};
@@ -33,7 +35,7 @@ fn corrected_clock_frees_the_name() {
     net.start_with(2, |setup| setup.identity.session = early);
     net.connect(2, 1);
     net.run_for(secs(6));
-    assert!(matches!(net.results[..], [ContactResult::Refused(_)]));
+    assert_matches!(net.results[..], [ContactResult::Refused(_)]);
     net.restart(2);
     net.connect(2, 1);
     net.run_for(secs(6));

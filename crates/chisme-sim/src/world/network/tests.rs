@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::conditions::LateReplay;
 use crate::secs;
@@ -203,14 +205,14 @@ fn bandwidth_limited_link_queues_then_drops() {
 #[test]
 fn datagrams_above_mtu_are_dropped() {
     let (mut network, _) = with(Link { mtu: Some(500), ..Link::default() });
-    assert!(matches!(network.fate(0, 1, 500, START), Fate::Arrives(_)));
+    assert_matches!(network.fate(0, 1, 500, START), Fate::Arrives(_));
     assert_eq!(network.fate(0, 1, 501, START), Fate::Lost);
 }
 
 #[test]
 fn clogged_link_holds_but_cut_drops() {
     let (mut network, clog) = with(Link { clog: true, ..Link::default() });
-    assert!(matches!(network.fate(0, 1, 100, START), Fate::Held(_)));
+    assert_matches!(network.fate(0, 1, 100, START), Fate::Held(_));
     assert!(network.is_clogged(0, 1, START));
     let cut = network.push(Scope::Across(NodeSet::of(&[0])), Link::cut(), None, START);
     assert_eq!(network.fate(0, 1, 100, START), Fate::Lost);
