@@ -4,19 +4,19 @@
 //! would time out by chance, and the report would blame the service. So before the process first
 //! sleeps, each new thread gets the time to do its first work. If that wakes a task, the run fails.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use crate::world::lock;
 
-/// How long the new threads of a process may stay busy, in real time, before it goes on.
+/// How long a process and its new threads wait for each other while one is busy, in real time.
 const PATIENCE: Duration = Duration::from_millis(200);
 
-/// How long a new thread waits for its process to become idle. Otherwise a quick thread could
-/// answer before the task waits, and the run would fail only sometimes.
-const HEAD_START: Duration = Duration::from_millis(10);
+/// A new thread begins when its process is idle, because tokio's wake-ups are only visible then. It
+/// also begins when its parent has been blocked for this long, since that may be waiting for it.
+const BLOCKED_TIME: Duration = Duration::from_millis(10);
 
 const POLL_INTERVAL: Duration = Duration::from_micros(200);
 
@@ -26,14 +26,18 @@ pub(super) struct NewThreads(Mutex<Vec<Arc<NewThread>>>);
 
 #[derive(Default)]
 pub(super) struct NewThread {
-    /// Its file `stat` of proc(5), once it runs.
+    /// The status file of the thread that has started it.
+    parent_status_file: PathBuf,
+    /// Its own status file, once it runs.
     status_file: OnceLock<PathBuf>,
     is_process_idle: AtomicBool,
 }
 
 impl NewThreads {
+    /// Call this on the thread that starts the new one.
     pub(super) fn add(&self) -> Arc<NewThread> {
-        let thread = Arc::default();
+        let thread =
+            Arc::new(NewThread { parent_status_file: status_file(), ..Default::default() });
         lock(&self.0).push(Arc::clone(&thread));
         thread
     }
@@ -61,18 +65,36 @@ impl NewThreads {
 impl NewThread {
     /// Call this on the new thread.
     pub(super) fn note_start(&self) {
-        let deadline = Instant::now() + HEAD_START;
+        self.wait_for_process();
+        _ = self.status_file.set(status_file());
+    }
+
+    fn wait_for_process(&self) {
+        let deadline = Instant::now() + PATIENCE;
+        let mut last_busy = Instant::now();
         while !self.is_process_idle.load(Relaxed) && Instant::now() < deadline {
+            if is_busy(&self.parent_status_file) {
+                last_busy = Instant::now();
+            } else if last_busy.elapsed() >= BLOCKED_TIME {
+                return;
+            }
             std::thread::sleep(POLL_INTERVAL);
         }
-        let task = std::fs::read_link("/proc/thread-self").unwrap_or_default();
-        _ = self.status_file.set(PathBuf::from("/proc").join(task).join("stat"));
     }
 
     fn is_busy(&self) -> bool {
-        let Some(file) = self.status_file.get() else { return true };
-        let status = std::fs::read_to_string(file).unwrap_or_default();
-        // The state follows the name. `R` means running, and `D` waiting for a disk.
-        status.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['R', 'D']))
+        self.status_file.get().is_none_or(|file| is_busy(file))
     }
+}
+
+/// Returns the calling thread's file `stat` of proc(5).
+fn status_file() -> PathBuf {
+    let task = std::fs::read_link("/proc/thread-self").unwrap_or_default();
+    PathBuf::from("/proc").join(task).join("stat")
+}
+
+fn is_busy(status_file: &Path) -> bool {
+    let status = std::fs::read_to_string(status_file).unwrap_or_default();
+    // The state follows the name. `R` means running, and `D` waiting for a disk.
+    status.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['R', 'D']))
 }

@@ -6,6 +6,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, Once, OnceLock};
+use std::time::Duration;
 
 use chisme_faults::{Fault, Result, Search, Simulation, replay};
 use chisme_sim::secs;
@@ -162,14 +163,38 @@ fn report_has_the_notes_of_its_run() {
 #[test]
 fn task_that_waits_for_a_thread_fails_the_run_with_its_name() {
     expect_report("a waits for its own thread `driver`", async || {
+        wake_tasks_from_threads(Duration::ZERO).await
+    });
+}
+
+#[test]
+fn task_that_waits_for_a_thread_fails_the_run_although_its_process_is_busy() {
+    expect_report("a waits for its own thread `driver`", async || {
+        wake_tasks_from_threads(Duration::from_millis(50)).await
+    });
+}
+
+/// Starts threads that each wake a task. The process computes for `busy` after each start.
+async fn wake_tasks_from_threads(busy: Duration) -> Result {
+    // One thread is enough, unless an overloaded machine does not run it in time.
+    for _ in 0..20 {
         let (sender, mut answers) = mpsc::channel(1);
         tokio::spawn(async move { answers.recv().await });
         sleep(secs(1)).await;
         let driver = std::thread::Builder::new().name("driver".to_owned());
-        // Joining keeps the process from going on before the thread has woken the task.
-        _ = driver.spawn(move || sender.try_send(()))?.join();
-        Ok(())
-    });
+        driver.spawn(move || sender.try_send(()))?;
+        let end = real_uptime()? + busy;
+        while real_uptime()? < end {}
+        sleep(secs(1)).await;
+    }
+    Ok(())
+}
+
+/// Reads the only clock that is not simulated.
+fn real_uptime() -> Result<Duration> {
+    let text = std::fs::read_to_string("/proc/uptime")?;
+    let (seconds, _) = text.split_once(' ').ok_or("no uptime")?;
+    Ok(Duration::from_secs_f64(seconds.parse()?))
 }
 
 #[test]
