@@ -89,7 +89,9 @@ impl TryFrom<Value> for Headers {
                 value => vec![value],
             };
             for value in values {
-                let value = value.as_str().and_then(|text| HeaderValue::from_str(text).ok());
+                // `from_str` would accept only ASCII.
+                let value =
+                    value.as_str().and_then(|text| HeaderValue::from_bytes(text.as_bytes()).ok());
                 let Some(mut value) = value else { return Err(RequestError::HeaderValue(name)) };
                 bytes += name.as_str().len() + value.len();
                 if bytes > MAX_BYTES {
