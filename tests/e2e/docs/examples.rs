@@ -1,9 +1,11 @@
 //! Runs each crate's examples as their header comments describe.
 
+use std::path::Path;
 use std::process::Command;
 
 use rustix::process::Signal;
 
+use crate::harness::cli::CHISME;
 use crate::harness::http::Api;
 use crate::harness::loopback::default_port;
 use crate::harness::wait::until_some;
@@ -21,8 +23,7 @@ fn example(name: &str, arguments: &[&str]) -> Program {
 
 #[track_caller]
 fn example_with_cookie(name: &str, arguments: &[&str], cookie: &str) -> Program {
-    let test = std::env::current_exe().expect("a path");
-    let file = test.ancestors().nth(2).expect("target/debug").join("examples").join(name);
+    let file = Path::new(CHISME).with_file_name("examples").join(name);
     assert!(file.exists(), "{} is missing: cargo build --workspace --examples", file.display());
     Program::start(Command::new(file).args(arguments).env("CHISME_COOKIE", cookie))
 }
