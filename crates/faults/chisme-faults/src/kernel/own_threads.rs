@@ -14,8 +14,8 @@ use crate::world::lock;
 /// How long a process and its new threads wait for each other while one is busy, in real time.
 const PATIENCE: Duration = Duration::from_millis(200);
 
-/// A new thread begins when its process is idle, because tokio's wake-ups are only visible then. It
-/// also begins when its parent has been blocked for this long, since that may be waiting for it.
+/// How long a parent must be blocked before its new thread begins anyway. The parent may be waiting
+/// for that thread.
 const BLOCKED_TIME: Duration = Duration::from_millis(10);
 
 const POLL_INTERVAL: Duration = Duration::from_micros(200);
@@ -69,6 +69,7 @@ impl NewThread {
         _ = self.status_file.set(status_file());
     }
 
+    /// Waits until the process is idle, because we can only see tokio wake a task then.
     fn wait_for_process(&self) {
         let deadline = Instant::now() + PATIENCE;
         let mut last_busy = Instant::now();
