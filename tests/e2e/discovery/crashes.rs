@@ -1,5 +1,7 @@
 //! Tests what remains of a service when its program ends under `chisme run`.
 
+use std::net::UdpSocket;
+
 use rustix::process::Signal;
 
 use super::fixtures::AgentFixture;
@@ -63,6 +65,23 @@ fn program_that_is_stopped_while_its_agent_is_away_leaves_no_entry() {
     agent.leave();
     stopped.signal(Signal::TERM);
     stopped.expect_end();
+    assert!(listed(&fixture.start(&[])).is_empty());
+}
+
+#[test]
+fn stopped_program_leaves_no_entry_although_its_agent_fails_to_start_once() {
+    let fixture = AgentFixture::new();
+    let mut agent = fixture.start(&[]);
+    let mut stopped = run(&agent, &SERVICE, "exec sleep 600");
+    until("the service runs", || listed(&agent) == ["running: "]);
+    agent.leave();
+    stopped.signal(Signal::TERM);
+    stopped.expect_end();
+
+    let address = fixture.loopback.at(2);
+    let _taken = UdpSocket::bind(&address).expect("bind the socket");
+    let failed = Spec::named("n1").bind(&address).no_seeds().runtime_dir(fixture.path()).run();
+    assert!(!failed.succeeded() && failed.stderr.contains(&address), "{failed}");
     assert!(listed(&fixture.start(&[])).is_empty());
 }
 

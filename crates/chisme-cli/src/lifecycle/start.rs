@@ -113,7 +113,8 @@ async fn run_node(
     control_listener.set_nonblocking(true)?;
     let (files, data_dir) = state_files(&settings, &claim)?;
     let mut restored = restore(&files, configuration)?;
-    restored.state.release_leases(&ended_leases::take(claim.socket()));
+    let ended_holders = ended_leases::read(claim.socket());
+    restored.state.release_leases(&ended_holders);
     restored.notices.extend(data_dir.as_ref().and_then(|dir| dir.notice.clone()));
 
     // Start the node with the tags and services restored from the previous run.
@@ -144,6 +145,10 @@ async fn run_node(
         settings.args.down_retention,
     )
     .context("cannot start a thread")?;
+    // Until the state is saved, the next agent needs the note too, because this start may fail.
+    if !ended_holders.is_empty() && registry.flush().await.is_ok() {
+        ended_leases::remove(claim.socket());
+    }
 
     // Publish the node file, which lets other processes discover this agent.
     let node = node_file(&settings, &cluster);

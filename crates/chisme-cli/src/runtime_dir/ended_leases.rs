@@ -13,11 +13,15 @@ pub(crate) fn add(socket: &Path, holder: &str) {
     _ = file.and_then(|mut file| file.write_all(format!("{holder}\n").as_bytes()));
 }
 
-/// Returns the noted holders, and removes the note.
-pub(crate) fn take(socket: &Path) -> Vec<String> {
+/// Returns the noted holders.
+pub(crate) fn read(socket: &Path) -> Vec<String> {
     let text = fs::read_to_string(path(socket)).unwrap_or_default();
-    _ = fs::remove_file(path(socket));
     text.lines().map(str::to_owned).collect()
+}
+
+/// Removes the note. Call this once a state without its leases has been saved.
+pub(crate) fn remove(socket: &Path) {
+    _ = fs::remove_file(path(socket));
 }
 
 fn path(socket: &Path) -> PathBuf {

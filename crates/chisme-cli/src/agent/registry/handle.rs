@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::files::StateFiles;
 use super::locations::Locations;
 use super::probes::Probes;
-use super::store::Store;
+use super::store::{SaveError, Store};
 pub(crate) use super::task::RegistryError;
 use super::task::{Request, Task};
 use crate::agent::checks::tcp::Dialer;
@@ -101,6 +101,11 @@ impl Registry {
         let (answer, result) = oneshot::channel();
         self.requests.send(Request::Apply(Box::new(change), answer)).await.expect(TASK_RUNS);
         result.await.expect(TASK_RUNS)
+    }
+
+    /// Saves the current state, and waits until it is on disk.
+    pub(crate) async fn flush(&self) -> Result<(), SaveError> {
+        self.store.flush().await
     }
 
     /// Refuses all further changes. Probes keep running.

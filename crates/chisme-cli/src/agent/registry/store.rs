@@ -116,7 +116,7 @@ impl Store {
     }
 
     /// Requests a write and waits for its result.
-    async fn flush(&self) -> Result<(), SaveError> {
+    pub(super) async fn flush(&self) -> Result<(), SaveError> {
         let mut number = 0;
         self.wanted.send_modify(|wanted| {
             wanted.flushes += 1;
