@@ -56,27 +56,26 @@ fn only_a_crash_leaves_the_service_listed() {
     assert!(listed(&agent).is_empty());
 }
 
-#[test]
-fn program_that_is_stopped_while_its_agent_is_away_leaves_no_entry() {
-    let fixture = AgentFixture::new();
+fn stop_agent_and_then_its_program(fixture: &AgentFixture) {
     let mut agent = fixture.start(&[]);
     let mut stopped = run(&agent, &SERVICE, "exec sleep 600");
     until("the service runs", || listed(&agent) == ["running: "]);
     agent.leave();
     stopped.signal(Signal::TERM);
     stopped.expect_end();
+}
+
+#[test]
+fn program_that_is_stopped_while_its_agent_is_away_leaves_no_entry() {
+    let fixture = AgentFixture::new();
+    stop_agent_and_then_its_program(&fixture);
     assert!(listed(&fixture.start(&[])).is_empty());
 }
 
 #[test]
 fn stopped_program_leaves_no_entry_although_its_agent_fails_to_start_once() {
     let fixture = AgentFixture::new();
-    let mut agent = fixture.start(&[]);
-    let mut stopped = run(&agent, &SERVICE, "exec sleep 600");
-    until("the service runs", || listed(&agent) == ["running: "]);
-    agent.leave();
-    stopped.signal(Signal::TERM);
-    stopped.expect_end();
+    stop_agent_and_then_its_program(&fixture);
 
     let address = fixture.loopback.at(2);
     let _taken = UdpSocket::bind(&address).expect("bind the socket");
