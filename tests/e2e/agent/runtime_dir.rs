@@ -6,6 +6,7 @@ use std::os::unix::fs::{PermissionsExt as _, lchown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use rustix::process::Signal;
 use tempfile::TempDir;
 
 use super::idle_wakeups::main_thread_sleeps;
@@ -35,10 +36,17 @@ impl Directories {
 
     /// Returns a `chisme` command that runs as root in these directories, without `--runtime-dir`.
     fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = self.launcher();
+        command.arg(CHISME).args(arguments);
+        command
+    }
+
+    /// Returns a command that runs its arguments in these directories, with a strict umask.
+    fn launcher(&self) -> Command {
         let mut command = Command::new("unshare");
         clean(&mut command).env_remove("XDG_RUNTIME_DIR").env("TMPDIR", self.path("tmp"));
-        command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /run && exec "$@""#]);
-        command.arg(self.path("run")).arg(CHISME).args(arguments);
+        let script = r#"mount --bind "$0" /run && umask 077 && exec "$@""#;
+        command.args(["--mount", "sh", "-c", script]).arg(self.path("run"));
         command
     }
 
@@ -48,8 +56,21 @@ impl Directories {
 
     /// Starts an agent as root without `--runtime-dir` and waits until commands can reach it.
     fn start_agent(&self) -> Program {
-        let arguments = ["agent", "--sname", "own", "--connect", "none", "--bind", "127.0.0.1:0"];
-        let agent = Program::start(self.command(&arguments).env("CHISME_COOKIE", "5a".repeat(32)));
+        self.start_agent_with(&mut self.command(&[]))
+    }
+
+    /// Like [`start_agent`](Self::start_agent), but as `nobody` and in `/run/chisme`.
+    fn start_system_agent(&self) -> Program {
+        fs::create_dir_all(self.path("run/chisme")).expect("create the directory");
+        lchown(self.path("run/chisme"), Some(NOBODY), Some(NOBODY)).expect("root may do that");
+        let mut command = self.launcher();
+        command.args(["setpriv", "--reuid", &NOBODY.to_string(), CHISME]);
+        self.start_agent_with(command.env("CHISME_RUNTIME_DIR", "/run/chisme"))
+    }
+
+    fn start_agent_with(&self, chisme: &mut Command) -> Program {
+        chisme.args(["agent", "--sname", "own", "--connect", "none", "--bind", "127.0.0.1:0"]);
+        let agent = Program::start(chisme.env("CHISME_COOKIE", "5a".repeat(32)));
         until("commands reach the agent", || self.status().stdout.contains("own@"));
         agent
     }
@@ -103,6 +124,24 @@ fn root_finds_the_system_agent_despite_other_directories() {
     // agent.
     drop(host.start_agent());
     assert!(host.status().expect_success().contains("system@"));
+}
+
+#[test]
+#[ignore = "needs root and unshare"]
+fn system_agent_learns_that_root_has_stopped_a_program_while_it_was_away() {
+    let host = Directories::new();
+    let is_listed = || Run::of(&mut host.command(&["services"])).expect_success().contains("web");
+    let mut agent = host.start_system_agent();
+    let run = ["run", "--service", "web:80", "--drain", "0s", "--", "sleep", "600"];
+    let mut program = Program::start(&mut host.command(&run));
+    until("the service is listed", is_listed);
+
+    for process in [&mut agent, &mut program] {
+        process.signal(Signal::TERM);
+        process.expect_end();
+    }
+    let _agent = host.start_system_agent();
+    assert!(!is_listed());
 }
 
 #[test]

@@ -145,9 +145,9 @@ async fn run_node(
         settings.args.down_retention,
     )
     .context("cannot start a thread")?;
-    // Until the state is saved, the next agent needs the note too, because this start may fail.
+    // Until the state is saved, the next agent needs the notes too, because this start may fail.
     if !ended_holders.is_empty() && registry.flush().await.is_ok() {
-        ended_leases::remove(claim.socket());
+        ended_leases::remove(claim.socket(), &ended_holders);
     }
 
     // Publish the node file, which lets other processes discover this agent.

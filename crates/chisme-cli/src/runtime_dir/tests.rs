@@ -8,6 +8,7 @@ use chisme::NodeName;
 
 use super::claim::{Claim, MAX_SOCKET_PATH, is_listening};
 use super::directory::RuntimeDir;
+use super::ended_leases;
 use super::no_agent_hint::agent_elsewhere;
 use super::node_file::NodeFile;
 
@@ -156,4 +157,19 @@ fn directory_too_long_for_socket_is_rejected() {
     let dir = RuntimeDir::open(Some(&path)).expect("opened");
     let error = dir.claim(&name("n1@a")).expect_err("too long").to_string();
     assert!(error.contains("too long for a socket"), "{error}");
+}
+
+#[test]
+fn agent_removes_only_the_ended_leases_that_it_has_read() {
+    let (_temp, dir) = fresh();
+    let [socket, neighbour] = ["n1@a.sock", "n1@a.example.sock"].map(|file| dir.path.join(file));
+    ended_leases::add(&socket, "early");
+    ended_leases::add(&neighbour, "other");
+    let holders = ended_leases::read(&socket);
+    assert_eq!(holders, ["early"]);
+
+    ended_leases::add(&socket, "late");
+    ended_leases::remove(&socket, &holders);
+    assert_eq!(ended_leases::read(&socket), ["late"]);
+    assert_eq!(ended_leases::read(&neighbour), ["other"]);
 }
