@@ -61,8 +61,10 @@ impl Directories {
 
     /// Like [`start_agent`](Self::start_agent), but as `nobody` and in `/run/chisme`.
     fn start_system_agent(&self) -> Program {
-        fs::create_dir_all(self.path("run/chisme")).expect("create the directory");
-        lchown(self.path("run/chisme"), Some(NOBODY), Some(NOBODY)).expect("root may do that");
+        let dir = self.path("run/chisme");
+        fs::create_dir_all(&dir).expect("create the directory");
+        fs::set_permissions(&dir, Permissions::from_mode(0o700)).expect("set permissions");
+        lchown(dir, Some(NOBODY), Some(NOBODY)).expect("root may do that");
         let mut command = self.launcher();
         command.args(["setpriv", "--reuid", &NOBODY.to_string(), CHISME]);
         self.start_agent_with(command.env("CHISME_RUNTIME_DIR", "/run/chisme"))
