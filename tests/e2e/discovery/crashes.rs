@@ -1,5 +1,6 @@
 //! Tests what remains of a service when its program ends under `chisme run`.
 
+use std::fs;
 use std::net::UdpSocket;
 
 use rustix::process::Signal;
@@ -70,6 +71,20 @@ fn program_that_is_stopped_while_its_agent_is_away_leaves_no_entry() {
     let fixture = AgentFixture::new();
     stop_agent_and_then_its_program(&fixture);
     assert!(listed(&fixture.start(&[])).is_empty());
+}
+
+#[test]
+fn next_agent_removes_the_note_of_an_ended_lease() {
+    let fixture = AgentFixture::new();
+    let count_notes = || {
+        let files = fs::read_dir(fixture.path()).expect("list the directory").flatten();
+        files.filter(|file| file.file_name().to_string_lossy().contains(".ended-")).count()
+    };
+    stop_agent_and_then_its_program(&fixture);
+    assert_eq!(count_notes(), 1);
+
+    let _agent = fixture.start(&[]);
+    assert_eq!(count_notes(), 0);
 }
 
 #[test]
