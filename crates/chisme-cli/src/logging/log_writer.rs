@@ -69,23 +69,23 @@ impl LogWriter {
     }
 }
 
-/// Writes lines until the last sender is dropped. After an error, further lines are discarded.
+/// Writes lines until the last sender is dropped.
+///
+/// Errors are ignored, because there is nowhere to report them, and the next write may succeed: a
+/// full disk gets space again, and a non-blocking pipe is read. The buffer keeps what it could not
+/// write.
 fn write_all(sink: impl Write, mut waiting: Receiver<Message>) {
     let mut sink = BufWriter::with_capacity(MAX_WRITE_BYTES, sink);
-    let mut open = true;
     while let Some(message) = waiting.blocking_recv() {
         match message {
-            Message::Line(line) if open => {
-                open = sink.write_all(&line).is_ok();
-            }
-            Message::Line(_) => {}
+            Message::Line(line) => _ = sink.write_all(&line),
             Message::Flush(done) => {
-                open = open && sink.flush().is_ok();
+                _ = sink.flush();
                 _ = done.try_send(());
             }
         }
-        if open && waiting.is_empty() {
-            open = sink.flush().is_ok();
+        if waiting.is_empty() {
+            _ = sink.flush();
         }
     }
 }
@@ -136,6 +136,26 @@ mod tests {
         }
     }
 
+    /// A sink whose first writes fail, like a file on a disk that is full for a while.
+    struct Recovering {
+        failures: usize,
+        written: Shared,
+    }
+
+    impl Write for Recovering {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            if self.failures == 0 {
+                return self.written.write(bytes);
+            }
+            self.failures -= 1;
+            Err(io::ErrorKind::StorageFull.into())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
     struct Closed;
 
     impl Write for Closed {
@@ -169,6 +189,18 @@ mod tests {
         }
         // The writer thread may already have taken one line.
         assert!((9..=10).contains(&lines.dropped()), "{}", lines.dropped());
+    }
+
+    #[test]
+    fn writing_resumes_after_an_error() {
+        let written = Shared::default();
+        let sink = Recovering { failures: 1, written: written.clone() };
+        let lines = LogWriter::to("test", sink).expect("started");
+        for line in ["one\n", "two\n"] {
+            lines.send(line.into());
+            lines.flush(Duration::from_secs(10));
+        }
+        assert_eq!(*written.0.lock().expect("not poisoned"), b"one\ntwo\n");
     }
 
     #[test]
