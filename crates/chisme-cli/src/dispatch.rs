@@ -18,6 +18,7 @@ use crate::client::commands::{
     watch,
 };
 use crate::client::connection::{exit_status, find_agent};
+use crate::client::stdio::flush_notices;
 use crate::config::cookie::generate::{generate, random_line};
 use crate::config::flags::{
     self, Cli, Command, KeysCommand, MaintenanceCommand, ServicesCommand, TagsCommand, Target,
@@ -47,6 +48,7 @@ pub fn main() -> ExitCode {
         return status;
     }
     let ended = dispatch(command, &target, &argv);
+    flush_notices();
     if ended.is_err() && journal::has_stderr() {
         // Begin the line that `exit_code` completes.
         _ = std::io::stderr().write_all(journal::prefix(Level::ERROR).as_bytes());

@@ -1,13 +1,17 @@
 //! How commands exit when their output is closed or full, or when the agent they follow stops.
 
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::{BufRead as _, BufReader, PipeReader, PipeWriter, Read as _, Write as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::io::ioctl_fionbio;
+use rustix::process::Signal;
 
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
 use crate::harness::wait::until_some;
-use crate::harness::{Loopback, Spec, temp_dir};
+use crate::harness::{Loopback, Program, Spec, temp_dir};
 
 fn command(runtime_dir: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(CHISME);
@@ -17,8 +21,17 @@ fn command(runtime_dir: &Path, arguments: &[&str]) -> Command {
 }
 
 /// Returns the write end of a pipe with a closed read end.
-fn broken_pipe() -> std::io::PipeWriter {
+fn broken_pipe() -> PipeWriter {
     std::io::pipe().expect("a pipe").1
+}
+
+/// Returns a pipe on which the next write blocks.
+fn full_pipe() -> (PipeReader, PipeWriter) {
+    let (reader, mut writer) = std::io::pipe().expect("a pipe");
+    ioctl_fionbio(&writer, true).expect("make the pipe non-blocking");
+    while writer.write(b"\n").is_ok() {}
+    ioctl_fionbio(&writer, false).expect("make the pipe blocking");
+    (reader, writer)
 }
 
 #[track_caller]
@@ -33,6 +46,22 @@ fn closed_stderr_keeps_exit_status() {
         let child = command(dir.path(), arguments).stderr(broken_pipe()).spawn().expect("spawn");
         assert_eq!(end(child), Some(status), "{arguments:?}");
     }
+}
+
+/// Without an agent, the command has a warning to print.
+#[test]
+fn run_waits_a_second_for_its_last_messages_and_then_exits() {
+    let dir = temp_dir();
+    let (_reader, stderr) = full_pipe();
+    let script = "echo started; exec sleep 600";
+    let mut run = command(dir.path(), &["run", "--service", "web:8080", "--", "sh", "-c", script]);
+    let mut run = Program::start_with_stderr(&mut run, stderr.into());
+    run.expect("started");
+
+    let stopping = Instant::now();
+    run.signal(Signal::TERM);
+    assert_eq!(run.expect_end(), Some(128 + Signal::TERM.as_raw()));
+    assert!(stopping.elapsed() >= Duration::from_secs(1), "it has not waited for the reader");
 }
 
 #[test]

@@ -11,5 +11,5 @@ pub(crate) mod connection;
 mod lease;
 mod requests;
 mod startup;
-mod stdio;
+pub(crate) mod stdio;
 mod tables;

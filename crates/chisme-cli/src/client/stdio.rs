@@ -2,39 +2,42 @@
 
 use std::io;
 use std::sync::LazyLock;
-use std::sync::mpsc::{SyncSender, sync_channel};
 
-use chisme_terminal::complain;
+use chisme_terminal::{complain, escape_controls};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use tokio::sync::oneshot;
 use tracing::Level;
 
 use crate::logging::journal;
+use crate::logging::log_writer::{FLUSH_TIMEOUT, LogWriter};
 
-/// The capacity of the message queue. Messages are dropped when the queue is full.
-const MAX_WAITING: usize = 64;
-
-static MESSAGES: LazyLock<SyncSender<String>> = LazyLock::new(|| {
-    let (sender, messages) = sync_channel::<String>(MAX_WAITING);
-    std::thread::spawn(move || {
-        for message in messages {
-            complain(&message);
-        }
-    });
-    sender
-});
+/// The queue for stderr. Its thread starts with the first message.
+static STDERR: LazyLock<io::Result<LogWriter>> =
+    LazyLock::new(|| LogWriter::to("stderr", io::stderr()));
 
 /// Prints a message to stderr without blocking, so that a full pipe cannot delay a lease renewal or
 /// the shutdown of a program.
 pub(super) fn notice(message: &str) {
-    _ = MESSAGES.try_send(message.to_owned());
+    match &*STDERR {
+        Ok(stderr) => stderr.send(format!("{}\n", escape_controls(message)).into_bytes()),
+        // The process has no thread to spare.
+        Err(_) => complain(message),
+    }
 }
 
 /// Like [`notice`], but the journal files the message as a warning.
 pub(super) fn warn(message: &str) {
     let prefix = if journal::has_stderr() { journal::prefix(Level::WARN) } else { "" };
     notice(&format!("{prefix}{message}"));
+}
+
+/// Waits up to [`FLUSH_TIMEOUT`] for the queued messages to be printed. Call it before the process
+/// exits, or the last messages may be lost.
+pub(crate) fn flush_notices() {
+    if let Some(Ok(stderr)) = LazyLock::get(&STDERR) {
+        stderr.flush(FLUSH_TIMEOUT);
+    }
 }
 
 /// Waits until the reader of stdout closes the pipe, so that an idle streaming command can exit.

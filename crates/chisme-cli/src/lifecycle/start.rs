@@ -46,7 +46,7 @@ use crate::http::access::Access;
 use crate::http::router::router;
 use crate::http::server::{Http, Server, bind_http};
 use crate::listener::descriptors;
-use crate::logging::log_writer::LogWriter;
+use crate::logging::log_writer::{FLUSH_TIMEOUT, LogWriter};
 use crate::process::os::disable_core_dumps;
 use crate::process::signals::{Signals, die_with_parent};
 use crate::runtime_dir::claim::Claim;
@@ -54,9 +54,6 @@ use crate::runtime_dir::directory::RuntimeDir;
 use crate::runtime_dir::ended_leases;
 use crate::runtime_dir::node_file::NodeFile;
 use crate::{dns, logging};
-
-/// The timeout for flushing stdout and the log at exit.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeout for draining the node's remaining events at shutdown.
 const LAST_EVENTS_TIMEOUT: Duration = Duration::from_millis(200);

@@ -13,6 +13,9 @@ use std::time::Duration;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
+/// How long a process that exits waits for its last lines to be written.
+pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The maximum number of queued lines. Further lines are dropped and counted.
 const MAX_WAITING_LINES: usize = 4096;
 
