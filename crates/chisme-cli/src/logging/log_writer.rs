@@ -4,7 +4,7 @@
 //! tracing-appender 0.2 has a similar queue, but prints a message to stdout if the queue is full at
 //! exit. An agent whose stdout is not being read would hang there.
 
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, ErrorKind, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -22,6 +22,9 @@ const MAX_WAITING_LINES: usize = 4096;
 /// The maximum size of a batch of lines. On Linux, pipe writes up to this size (`PIPE_BUF`) are not
 /// interleaved with other writers' output.
 const MAX_WRITE_BYTES: usize = 4096;
+
+/// How often to try again while the sink is full.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The stack size of the writer thread.
 const THREAD_STACK_BYTES: usize = 64 * 1024;
@@ -74,11 +77,10 @@ impl LogWriter {
 
 /// Writes lines until the last sender is dropped.
 ///
-/// Errors are ignored, because there is nowhere to report them, and the next write may succeed: a
-/// full disk gets space again, and a non-blocking pipe is read. The buffer keeps what it could not
-/// write.
+/// Errors are ignored, because there is nowhere to report them. Later lines are still tried, since
+/// a named pipe can get a new reader.
 fn write_all(sink: impl Write, mut waiting: Receiver<Message>) {
-    let mut sink = BufWriter::with_capacity(MAX_WRITE_BYTES, sink);
+    let mut sink = BufWriter::with_capacity(MAX_WRITE_BYTES, Blocking(sink));
     while let Some(message) = waiting.blocking_recv() {
         match message {
             Message::Line(line) => _ = sink.write_all(&line),
@@ -89,6 +91,32 @@ fn write_all(sink: impl Write, mut waiting: Receiver<Message>) {
         }
         if waiting.is_empty() {
             _ = sink.flush();
+        }
+    }
+}
+
+/// Waits while a sink is full, so that a full disk or non-blocking pipe acts like a slow reader: no
+/// line is cut off, and lines that do not fit in the queue are counted.
+struct Blocking<W>(W);
+
+impl<W: Write> Write for Blocking<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        retry_while_full(|| self.0.write(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        retry_while_full(|| self.0.flush())
+    }
+}
+
+fn retry_while_full<T>(mut write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    loop {
+        let result = write();
+        match result.as_ref().map_err(io::Error::kind) {
+            Err(ErrorKind::WouldBlock | ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
+                std::thread::sleep(RETRY_INTERVAL);
+            }
+            _ => return result,
         }
     }
 }
@@ -139,19 +167,29 @@ mod tests {
         }
     }
 
-    /// A sink whose first writes fail, like a file on a disk that is full for a while.
-    struct Recovering {
-        failures: usize,
+    /// A sink that takes at most [`MAX_WRITE_BYTES`] at a time, and fails every second write.
+    struct Unreliable {
+        error: ErrorKind,
+        writes: usize,
         written: Shared,
     }
 
-    impl Write for Recovering {
+    impl Unreliable {
+        /// Starts a writer for such a sink, and returns it with what the sink has received.
+        fn start(error: ErrorKind) -> (LogWriter, Shared) {
+            let written = Shared::default();
+            let sink = Self { error, writes: 0, written: written.clone() };
+            (LogWriter::to("test", sink).expect("started"), written)
+        }
+    }
+
+    impl Write for Unreliable {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            if self.failures == 0 {
-                return self.written.write(bytes);
+            self.writes += 1;
+            if self.writes % 2 == 1 {
+                return Err(self.error.into());
             }
-            self.failures -= 1;
-            Err(io::ErrorKind::StorageFull.into())
+            self.written.write(&bytes[..bytes.len().min(MAX_WRITE_BYTES)])
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -163,7 +201,7 @@ mod tests {
 
     impl Write for Closed {
         fn write(&mut self, _: &[u8]) -> io::Result<usize> {
-            Err(io::ErrorKind::BrokenPipe.into())
+            Err(ErrorKind::BrokenPipe.into())
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -195,15 +233,24 @@ mod tests {
     }
 
     #[test]
+    fn full_sink_gets_the_whole_line_once_it_has_room() {
+        for error in [ErrorKind::WouldBlock, ErrorKind::StorageFull, ErrorKind::QuotaExceeded] {
+            let (lines, written) = Unreliable::start(error);
+            let line = format!("{}\n", "x".repeat(MAX_WRITE_BYTES));
+            lines.send(line.clone().into_bytes());
+            lines.flush(Duration::from_secs(10));
+            assert_eq!(written.0.lock().expect("not poisoned").len(), line.len(), "{error}");
+        }
+    }
+
+    #[test]
     fn writing_resumes_after_an_error() {
-        let written = Shared::default();
-        let sink = Recovering { failures: 1, written: written.clone() };
-        let lines = LogWriter::to("test", sink).expect("started");
-        for line in ["one\n", "two\n"] {
+        let (lines, written) = Unreliable::start(ErrorKind::BrokenPipe);
+        for line in ["one\n", "two\n", "three\n"] {
             lines.send(line.into());
             lines.flush(Duration::from_secs(10));
         }
-        assert_eq!(*written.0.lock().expect("not poisoned"), b"one\ntwo\n");
+        assert!(written.0.lock().expect("not poisoned").starts_with(b"one\ntwo\n"));
     }
 
     #[test]
