@@ -69,10 +69,6 @@ pub(crate) fn run(argv: &[OsString]) -> anyhow::Result<ExitCode> {
     let versions = FileVersions::of(&settings.cookie_files());
     let cookies = Cookies::read(&settings.cookie, &settings.args)?;
 
-    let log = logging::start(settings.args.log.clone(), settings.args.log_format)?;
-    for warning in warnings(&settings) {
-        tracing::warn!("{warning}");
-    }
     let stdout = match settings.args.events {
         Some(EventFormat::Json) => {
             Some(LogWriter::to("stdout", std::io::stdout()).context("cannot start a thread")?)
@@ -82,6 +78,12 @@ pub(crate) fn run(argv: &[OsString]) -> anyhow::Result<ExitCode> {
     // Ensure that only this user can access the files that the agent creates.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+
+    // Do not return early from here on, because the log must be flushed.
+    let log = logging::start(settings.args.log.clone(), settings.args.log_format)?;
+    for warning in warnings(&settings) {
+        tracing::warn!("{warning}");
+    }
     let ended = runtime.block_on(run_node(settings, cookies, versions, stdout.clone()));
     if let Some(stdout) = stdout {
         stdout.flush(FLUSH_TIMEOUT);
