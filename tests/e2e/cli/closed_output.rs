@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
 use crate::harness::wait::until_some;
-use crate::harness::{Loopback, Program, Spec, temp_dir};
+use crate::harness::{Agent, Loopback, Program, Spec, temp_dir, until};
 
 fn command(runtime_dir: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(CHISME);
@@ -62,6 +62,33 @@ fn run_waits_a_second_for_its_last_messages_and_then_exits() {
     run.signal(Signal::TERM);
     assert_eq!(run.expect_end(), Some(128 + Signal::TERM.as_raw()));
     assert!(stopping.elapsed() >= Duration::from_secs(1), "it has not waited for the reader");
+}
+
+/// The comma in the tag makes the command print a note before it starts the program.
+#[test]
+fn full_stderr_does_not_delay_the_program() {
+    let dir = temp_dir();
+    let (_reader, stderr) = full_pipe();
+    let arguments = ["run", "--service", "web:8080", "--tag", "a,b", "--", "echo", "started"];
+    Program::start_with_stderr(&mut command(dir.path(), &arguments), stderr.into())
+        .expect("started");
+}
+
+/// The loopback address makes the command print a note before it holds the service.
+#[test]
+fn full_stderr_does_not_stop_a_held_service_from_being_renewed() {
+    let loopback = Loopback::new();
+    let agent = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
+    let (_reader, stderr) = full_pipe();
+    let register = ["services", "register", "web", "--port=8080", "--address=127.0.0.1", "--hold"];
+    let _holder = Program::start_with_stderr(&mut command(agent.dir(), &register), stderr.into());
+    until("the service is registered", || lists_web(&agent));
+    assert!(agent.run(&["services", "deregister", "web"]).succeeded());
+    until("the command has registered the service again", || lists_web(&agent));
+}
+
+fn lists_web(agent: &Agent) -> bool {
+    agent.run(&["services"]).stdout.contains("web")
 }
 
 #[test]

@@ -27,9 +27,7 @@ const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) fn validate(service: &Service) -> Result<(), UsageError> {
     // Traefik's `key=value` tags often contain commas.
     for tag in service.tags().iter().filter(|tag| tag.contains(',') && !tag.contains('=')) {
-        chisme_terminal::complain(&format!(
-            "note: {tag:?} is one tag: repeat --tag to set several"
-        ));
+        notice(&format!("note: {tag:?} is one tag: repeat --tag to set several"));
     }
     let record = Record::default().with_service(service.clone());
     record.check().map_err(|problem| UsageError::new(problem.to_string()))

@@ -17,11 +17,10 @@ static STDERR: LazyLock<io::Result<LogWriter>> =
     LazyLock::new(|| LogWriter::to("stderr", io::stderr()));
 
 /// Prints a message to stderr without blocking, so that a full pipe cannot delay a lease renewal or
-/// the shutdown of a program.
+/// the shutdown of a program. It blocks only if the queue's thread could not be started.
 pub(super) fn notice(message: &str) {
     match &*STDERR {
         Ok(stderr) => stderr.send(format!("{}\n", escape_controls(message)).into_bytes()),
-        // The process has no thread to spare.
         Err(_) => complain(message),
     }
 }

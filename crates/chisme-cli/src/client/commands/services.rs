@@ -15,7 +15,7 @@ use crate::client::connection::{
 };
 use crate::client::lease::{LEASE_TTL, Registration, validate};
 use crate::client::requests::ServiceRow;
-use crate::client::stdio::stdout_closed;
+use crate::client::stdio::{notice, stdout_closed};
 use crate::client::tables::service_table;
 use crate::config::flags::{RegisterArgs, Target};
 use crate::dns;
@@ -51,7 +51,7 @@ pub(crate) async fn register(args: &RegisterArgs, target: &Target) -> anyhow::Re
     let registration = Registration::new(service.id(), &spec, target);
     let registered = registration.renew().await?;
     if has_loopback_address(&service) {
-        complain(&format!(
+        notice(&format!(
             "note: {} is a loopback address, so the service is offered only on this host",
             service.address().unwrap_or_default()
         ));
