@@ -13,7 +13,6 @@ services:
     environment:
       CHISME_SNAME: hello # followed by @ and the ID of the container that owns the network
       CHISME_COOKIE: ${CHISME_COOKIE:-}
-      CHISME_ENCRYPT: "true"
       CHISME_CONNECT: node
       CHISME_HTTP: 127.0.0.1:4780
       CHISME_HTTP_WRITE: "true"

@@ -9,7 +9,6 @@ services:
       CHISME_SNAME: node # followed by @ and the container ID
       # The agents refuse to start without it: export CHISME_COOKIE=$(chisme cookie --print)
       CHISME_COOKIE: ${CHISME_COOKIE:-}
-      CHISME_ENCRYPT: "true"
       CHISME_CONNECT: node
       CHISME_HTTP: "[::]:4780" # all addresses
       # Set to true to let programs that share a container's network register services at 127.0.0.1.

@@ -9,9 +9,10 @@ use std::hint::black_box;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme_proto::{Command, Encryption, Endpoints, Identity, Input, NodeName, variants};
+use chisme_proto::{Command, Endpoints, Identity, Input, NodeName, variants};
 use divan::Bencher;
-use ring::hmac;
+use hmac::{Hmac, KeyInit, Mac};
+use sha2::Sha256;
 
 use network::Network;
 use network::setup::secs;
@@ -23,9 +24,9 @@ fn main() {
 /// Measures the HMAC alone, at the sizes of a Ping, a small broadcast and the largest datagram.
 #[divan::bench(args = [90, 250, 1_232])]
 fn bare_hmac(bencher: Bencher<'_, '_>, len: usize) {
-    let key = hmac::Key::new(hmac::HMAC_SHA256, &[7; 32]);
+    let key = Hmac::<Sha256>::new_from_slice(&[7; 32]).expect("any length is valid");
     let bytes = vec![7; len];
-    bencher.bench(|| hmac::sign(&key, black_box(&bytes)));
+    bencher.bench(|| key.clone().chain_update(black_box(&bytes)).finalize());
 }
 
 /// Measures the cost of rejecting a datagram that matches none of the node's keys.
@@ -39,13 +40,9 @@ fn unknown_key(bencher: Bencher<'_, '_>, len: usize) {
 
 /// Measures a full probe round trip between two nodes, including sealing and opening both
 /// datagrams. The nodes' seed timers also fire, and occasionally add a datagram.
-#[divan::bench(sample_count = 1_000, args = ["plain", "encrypted"])]
-fn ping_and_ack(bencher: Bencher<'_, '_>, kind: &str) {
+#[divan::bench(sample_count = 1_000)]
+fn ping_and_ack(bencher: Bencher<'_, '_>) {
     let mut pair = joined_pair();
-    for n in [1, 2] {
-        let encryption = if kind == "encrypted" { Encryption::On } else { Encryption::Off };
-        pair.command(n, Command::Encrypt(encryption));
-    }
     bencher.bench_local(|| {
         pair.sent.clear();
         pair.run_for(PROBE_PERIOD);

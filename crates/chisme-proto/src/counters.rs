@@ -25,11 +25,9 @@ numbered! {
         OverLimit = 7 "over_limit",
         /// Comes from an address outside the allowed networks, or advertises such an address.
         NotAllowed = 8 "not_allowed",
-        /// Authentic, but not encrypted, and this node requires encryption.
-        Unencrypted = 9 "unencrypted",
         /// A key change sealed with a retired or configured key. Such keys are accepted for gossip
         /// but cannot authorize key changes.
-        KeyChangeRefused = 10 "key_change_refused",
+        KeyChangeRefused = 9 "key_change_refused",
     }
 }
 
@@ -67,8 +65,6 @@ counters! {
     bytes_received,
     /// Datagrams that were authenticated and understood.
     datagrams_accepted,
-    /// Datagrams that were accepted without encryption.
-    unencrypted,
     /// Datagrams of a kind that this version does not know.
     unknown_kinds,
     /// Sections of a kind that this version does not know.

@@ -9,8 +9,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use zeroize::Zeroizing;
 
 use crate::{
-    AgentDetails, Cookie, DownReason, Encryption, KeyId, Location, MemberState, NodeAddresses,
-    NodeName, NodeState, Reachability, Service, ServiceStatus, Session, Tags, Term,
+    AgentDetails, Cookie, DownReason, KeyId, Location, MemberState, NodeAddresses, NodeName,
+    NodeState, Reachability, Service, ServiceStatus, Session, Tags, Term,
 };
 
 /// Implements serde's traits through `Display` and `FromStr`.
@@ -32,7 +32,6 @@ macro_rules! as_text {
 
 as_text!(
     DownReason,
-    Encryption,
     KeyId,
     MemberState,
     NodeName,

@@ -84,7 +84,7 @@ fn main() -> anyhow::Result<()> {
         let late = now.saturating_sub(cluster.elapsed());
         for datagram in cluster.run_live(late.min(STEP)) {
             gateway.send(&datagram)?;
-            report_sent(&mut unsent, &datagram);
+            report_sent(&mut unsent, &cluster, &datagram);
         }
         let keeps_up = late < TOO_LATE && begun.elapsed() - now < SLOWEST_STEP;
         anyhow::ensure!(
@@ -149,8 +149,11 @@ fn change_service(cluster: &mut SimCluster, node: usize, names: usize) -> Servic
 }
 
 /// Prints each pending change whose tag appears in `datagram`, and removes it from `unsent`.
-fn report_sent(unsent: &mut Vec<Service>, datagram: &Datagram) {
-    let text = String::from_utf8_lossy(&datagram.bytes);
+fn report_sent(unsent: &mut Vec<Service>, cluster: &SimCluster, datagram: &Datagram) {
+    if unsent.is_empty() {
+        return;
+    }
+    let text = String::from_utf8_lossy_owned(cluster.open(datagram));
     for sent in unsent.extract_if(.., |service| text.contains(&service.tags()[0])) {
         println!("{}.{}", sent.tags()[0], sent.name());
     }
@@ -200,7 +203,7 @@ impl Gateway {
         let to = SocketAddr::new(dst_ip.context("the kernel names no destination")?, 4747);
         let mut datagrams = Vec::new();
         for bytes in buffer[..len].chunks(stride.max(1)) {
-            datagrams.push(Datagram { from: addr, to, bytes: bytes.to_vec() });
+            datagrams.push(Datagram { from: addr, to, bytes: bytes.to_vec(), swim: None });
         }
         Ok(datagrams)
     }

@@ -123,10 +123,10 @@ pub mod keyring;
 pub mod internal;
 
 pub use chisme_proto::{
-    Change, Cookie, DEFAULT_PORT, DownCause, DownReason, Encryption, IpNet, MAX_CANDIDACIES,
-    MAX_CANDIDATES, MAX_OWNERS, MAX_RECORD_BYTES, MemberState, Message, NodeName, NodeState,
-    NotReady, ParseError, PublishError, QuorumConflict, Reachability, Received, Service,
-    ServiceStatus, Session, StopReason, Tags, TagsIter, Term,
+    Change, Cookie, DEFAULT_PORT, DownCause, DownReason, IpNet, MAX_CANDIDACIES, MAX_CANDIDATES,
+    MAX_OWNERS, MAX_RECORD_BYTES, MemberState, Message, NodeName, NodeState, NotReady, ParseError,
+    PublishError, QuorumConflict, Reachability, Received, Service, ServiceStatus, Session,
+    StopReason, Tags, TagsIter, Term,
 };
 pub use cluster::builder::{Builder, StartError};
 pub use cluster::event_stream::Events;

@@ -43,7 +43,6 @@ fn empty_variable_counts_as_unset() {
         "CONNECT",
         "DNS_SERVER",
         "ALLOW",
-        "ENCRYPT",
         "CONFIG",
         "EVENTS",
         "LOG",

@@ -59,7 +59,7 @@ fn sighup_changes_cookie_without_losing_members() {
     }
 }
 
-/// A partially written file must not reset settings such as `encrypt` to less secure defaults.
+/// A partially written file must not reset settings such as the cookie to their defaults.
 #[test]
 fn sighup_rejects_a_truncated_file() {
     let loopback = Loopback::new();
@@ -69,7 +69,6 @@ fn sighup_rejects_a_truncated_file() {
         format!("bind = '{}'\n", loopback.at(1)),
         "connect = 'none'\n".to_owned(),
         "cookie = 'a cookie of the tests'\n".to_owned(),
-        "encrypt = true\n".to_owned(),
         "[[service]]\nname = 'job'\nport = 8000\n".to_owned(),
     ];
     write(&path, &lines.concat());
@@ -78,7 +77,6 @@ fn sighup_rejects_a_truncated_file() {
         Spec::plain(name).args(&["--name", name, "--config", path.to_str().expect("valid UTF-8")]);
     let agent = spec.start_ready();
     for (cut, lost) in [
-        (lines[..3].concat(), "`encrypt`"),
         (lines[..2].concat(), "`cookie`"),
         (lines.concat().replace("00\n", ""), "its final newline"),
         (lines[2..].concat(), "`connect`"),
@@ -87,11 +85,10 @@ fn sighup_rejects_a_truncated_file() {
         agent.signal(Signal::HUP);
         agent.expect_log(&["reload failed", &format!("no longer has {lost}")]);
     }
-    let status = agent.status();
-    assert_eq!((&status["keys"][0]["encrypts"], &status["seeds"][0]), (&true.into(), &().into()));
-    write(&path, &lines.concat().replace("true", "false"));
+    assert!(agent.status()["seeds"][0].is_null());
+    write(&path, &lines.concat().replace("8000", "8001"));
     agent.signal(Signal::HUP);
-    agent.expect_log(&["no longer encrypted"]);
+    agent.expect_log(&["reloaded the tags and services"]);
 }
 
 /// Simulates a slow copy: the file is written in stages, and SIGHUP arrives partway through.

@@ -33,7 +33,7 @@ fn cookie_is_neither_empty_nor_a_path_nor_published() {
 #[test]
 fn ignored_settings_cause_a_warning() {
     for (run, warning) in [
-        (check("", &[], "[tags]\nencrypt = 'required'\n"), "`encrypt`"),
+        (check("", &[], "[tags]\nallow = '10.0.0.0/8'\n"), "`allow`"),
         (check("", &[("CHISME_SEEDS", "a")], ""), "did you mean CHISME_CONNECT?"),
         (check("", &[("CHISME_PORT", "5000")], ""), "did you mean CHISME_BIND?"),
         (check("--prefer zoen", &[], ""), "--tag zoen="),
@@ -58,7 +58,7 @@ fn usual_spellings_work_without_a_warning() {
         ("CHISME_PORT_4747_UDP_PORT", "4747"),
     ];
     for (run, row) in [
-        (check("--require-seeds --encrypt", &kubernetes, ""), "require_seeds true"),
+        (check("--require-seeds", &kubernetes, ""), "require_seeds true"),
         (check("--lifelines false", &[], ""), "lifelines false"),
         (check("--http localhost --http-write --bind localhost", &[], ""), "http_write true"),
         (check("--dns-server 10.0.0.53", &[], ""), "dns_server 10.0.0.53"),

@@ -193,7 +193,7 @@ fn incompatible_protocol_version_is_rejected() {
     let loopback = Loopback::new();
     let today = Spec::named("today").no_seeds().bind(&loopback.at(1)).start_ready();
     let tomorrow = Spec::named("tomorrow").no_seeds().bind(&loopback.at(2));
-    let tomorrow = tomorrow.env("CHISME_TEST_PROTOCOL", "2").start_ready();
+    let tomorrow = tomorrow.env("CHISME_TEST_PROTOCOL", "3").start_ready();
     let run = tomorrow.run(&["connect", &loopback.at(1)]);
     assert_eq!((run.stdout.as_str(), run.status), ("false\n", Some(1)), "{run}");
     assert!(run.stderr.contains("incompatible protocol version"), "{run}");

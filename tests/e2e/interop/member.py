@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A minimal chisme cluster member (protocol version 1), written from protocol.md.
+"""A minimal chisme cluster member (protocol version 2), written from protocol.md.
 
 It joins, sends all mandatory replies, keeps a member table and runs a simple failure detector. It
 receives records, deltas and messages, and requests any that are missing. Its record holds the --tag
@@ -28,6 +28,8 @@ import sys
 import time
 from collections import OrderedDict, namedtuple
 from dataclasses import dataclass, field, replace
+
+from envelope import TAG, Keys
 
 # The datagram kinds, followed by the section types (`S_*`).
 HELLO, HELLO_ACK, PROOF, WELCOME, REFUSED, SWIM, ECHO, ECHO_REPLY, LEAVING, LEAVING_ACK, INTRODUCE = range(1, 12)
@@ -61,8 +63,8 @@ ALIVE, SUSPECT, DOWN, FORGOTTEN, LEFT = range(5)
 NO_RESPONSE, PROCESS_EXITED, FROZEN, RESTARTED = range(4)  # why a member is down
 LAST_INCARNATION = 2**16 - 257
 ENVELOPE = struct.Struct(">BB4sQQQ")  # version, kind, key id, sender, receiver, sequence number
-TAG, MAX_DATAGRAM, PADDED, MAX_PACKET = 16, 1232, 448, 360
-VERSIONS = bytes([1, 1])
+MAX_DATAGRAM, PADDED, MAX_PACKET = 1232, 448, 360
+VERSIONS = bytes([2, 2])
 WINDOW, MAX_JUMP = 1024, 2**20    # replay protection
 MAX_MEMBERS, MAX_HELLOS = 65536, 16384
 PROBE_PERIOD, SUSPICION, TICK = 1.0, 2.25, 0.2
@@ -391,20 +393,6 @@ def read_sections(kind, data):
     if (kind != REDIAL and S_SENDER not in found) or (kind in READ and S_BODY not in found):
         raise ValueError("a section is missing")
     return found.get(S_SENDER), found.get(S_BODY), found.get(S_DIGEST)
-
-
-def derive_key(cookie, cluster):
-    """Returns the HMAC key and the key id."""
-    stripped = cookie.strip("\ufeff \t\r\n")
-    if re.fullmatch("[0-9a-fA-F]{64}", stripped):
-        secret = bytes.fromhex(stripped)
-    else:
-        secret = hashlib.pbkdf2_hmac("sha512", cookie.encode(), b"chisme cookie v1", 42_000, 32)
-    # Compute the first two output blocks of HKDF-SHA-256.
-    prk = hmac.digest(bytes(32), secret, "sha256")
-    info = b"chisme datagram key v1 " + cluster.encode()
-    first = hmac.digest(prk, info + b"\1", "sha256")
-    return first, hmac.digest(prk, first + info + b"\2", "sha256")[:4]
 
 
 def mix(x):
@@ -792,7 +780,7 @@ class Transfers:
 
 class Node:
     def __init__(self, name, cookie, cluster, bind, seed, debug, tags, messages):
-        self.key, self.key_id = derive_key(cookie, cluster)
+        self.keys = Keys(cookie, cluster)
         self.seed, self.debug = seed, debug
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.socket.bind(bind)
@@ -833,12 +821,12 @@ class Node:
         self.sent += 1
         sender = (text(self.me.name) + endpoints(self.me.endpoints) + varint(self.me.incarnation)
                   + varint(self.me.flags) + varint(self.me.max_freeze))
-        data = (ENVELOPE.pack(1, kind, self.key_id, self.me.session, session, self.sent)
+        data = (ENVELOPE.pack(2, kind, self.keys.id, self.me.session, session, self.sent)
                 + (b"" if kind == REDIAL_ACK else section(S_SENDER, sender)) + section(S_BODY, body))
         if kind in (HELLO, PROOF):
             data += section(S_PADDING, bytes(max(0, PADDED - TAG - 3 - len(data))))
         try:
-            self.socket.sendto(data + hmac.digest(self.key, data, "sha256")[:TAG], address)
+            self.socket.sendto(self.keys.seal(data), address)
         except OSError as error:
             self.log("send:", error)
 
@@ -973,15 +961,16 @@ class Node:
         """Authenticates a datagram, rejects replays, and dispatches it."""
         if not ENVELOPE.size + TAG <= len(data) <= MAX_DATAGRAM:
             return self.log("rejected: length")
-        version, kind, key_id, session, receiver, number = ENVELOPE.unpack_from(data)
+        version, kind, _key_id, session, receiver, number = ENVELOPE.unpack_from(data)
         tag = data[-TAG:]
-        if key_id != self.key_id or not hmac.compare_digest(tag, hmac.digest(self.key, data[:-TAG], "sha256")[:TAG]):
+        sections = self.keys.open(data)
+        if sections is None:
             return self.log("rejected: key or tag")
         if receiver != (0 if kind in (HELLO, REDIAL) else self.me.session) or session == self.me.session:
             return self.log("rejected: not for us", kind)
-        if kind > REFUSED and version != 1:
+        if kind > REFUSED and version != 2:
             return self.log("rejected: version")
-        sender, body, digest = read_sections(kind, data[ENVELOPE.size:-TAG])
+        sender, body, digest = read_sections(kind, sections)
         if kind == REDIAL:
             return self.send(REDIAL_ACK, varint(body[0]), session, source)
         name, where, incarnation, flags, max_freeze = sender

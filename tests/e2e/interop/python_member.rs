@@ -1,20 +1,21 @@
 //! Runs real agents against `interop/member.py`, an independent implementation written from
 //! protocol.md alone.
 
+use std::path::Path;
 use std::process::Command;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::harness::cli::{self, chisme_json};
-use crate::harness::{Agent, Loopback, Program, Spec, until};
+use crate::harness::{Agent, Loopback, Program, Run, Spec, until};
 
 const NAME: &str = "py@chisme.test";
 
 fn start_member(bind: &str, seed: &str, more: &[&str]) -> Program {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/e2e/interop/member.py");
     let mut python = Command::new("python3");
-    python.args([script, "--name", NAME, "--cookie", "a cookie that only the tests know"]);
+    python.args(["-B", script, "--name", NAME, "--cookie", "a cookie that only the tests know"]);
     Program::start(python.args(["--bind", bind, "--connect", seed]).args(more))
 }
 
@@ -29,6 +30,19 @@ fn seen(agent: &Agent) -> Value {
 fn long_text() -> String {
     let numbers: Vec<_> = (0..1000).map(|number| number.to_string()).collect();
     numbers.join("-")
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn python_implementation_computes_the_golden_vectors() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let mut python = Command::new("python3");
+    python.arg(root.join("tests/e2e/interop/envelope.py"));
+    for part in ["", "_detector", "_lease", "_sync", "_transfer"] {
+        python.arg(root.join(format!("crates/chisme-proto/src/wire/tests/golden{part}.txt")));
+    }
+    let checked = Run::of(&mut python).expect_success();
+    assert!(checked.trim().parse::<usize>().expect("a count") > 60, "{checked} vectors");
 }
 
 #[test]

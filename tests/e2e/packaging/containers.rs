@@ -209,7 +209,6 @@ fn containers_form_cluster_and_survive_faults() {
     let published = Api::Tcp(port.lines().next().expect("a port").to_owned());
     assert_eq!(published.get("/ready").status, 200);
     assert_eq!(published.send("POST", "/v1/leave", "", "").status, 403);
-    assert_eq!(nodes[0].query("status")["encrypt"], "true");
 
     project.follow_partition_recipe(&nodes);
 

@@ -124,7 +124,6 @@ fn expect_agent_to_run(file: &str) {
     let cookie_file = format!("{}/cookie", mount["mountPath"].as_str().expect("a path"));
     assert_eq!(variables.remove("CHISME_COOKIE_FILE"), Some(cookie_file), "{file}");
     assert_eq!(variables["CHISME_REQUIRE_SEEDS"], "true", "{file}");
-    assert_eq!(variables["CHISME_ENCRYPT"], "true", "{file}");
     assert!(!variables.contains_key("CHISME_HTTP_WRITE"), "{file}: writes would need a token");
     spec = spec.cookie("a-cookie-from-a-secret");
     for (name, value) in variables {

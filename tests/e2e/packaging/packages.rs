@@ -51,7 +51,6 @@ fn debian_package_runs_with_its_own_settings() {
     let start = unit.lines().find_map(|line| line.strip_prefix("ExecStart=")).expect("a command");
     let example = std::fs::read_to_string(path("root/usr/share/doc/chisme/agent.toml"));
     let settings = example.expect("an example").replace("/etc/chisme/cookie", &path("cookie"));
-    assert!(settings.contains("\nencrypt = true"), "{settings}");
     std::fs::write(path("agent.toml"), settings).expect("write the file");
     let words: Vec<String> = start
         .split(' ')

@@ -18,16 +18,11 @@ pub(crate) struct Recorded {
 impl Recorded {
     #[track_caller]
     pub(crate) fn start() -> Self {
-        Self::start_with(&[])
-    }
-
-    #[track_caller]
-    pub(crate) fn start_with(arguments: &[&str]) -> Self {
         let loopback = Loopback::new();
         let relay = Relay::start(&loopback.at(9), &loopback.at(2), &loopback.at(1));
-        let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).args(arguments).start_ready();
+        let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
         let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
-        let two = two.args(&["--advertise", &loopback.at(9)]).args(arguments).start_ready();
+        let two = two.args(&["--advertise", &loopback.at(9)]).start_ready();
         one.expect_view(&[&two.name]);
         until("the relay has forwarded n1's datagrams", || relay.seen().len() > 5);
         let datagrams = relay.seen();

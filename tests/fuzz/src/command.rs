@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use arbitrary::Arbitrary;
 use chisme_proto::{
-    CandidacyCommand, CandidacyId, ClusterName, Command, Encryption, Endpoints, Goal, Handover,
-    KeyChange, KeyRing, LeaseTime, QuorumMode, RecordEdit, RequestId, Service, ServiceStatus,
-    Sibling, StretchedCookie,
+    CandidacyCommand, CandidacyId, ClusterName, Command, Endpoints, Goal, Handover, KeyChange,
+    KeyRing, LeaseTime, QuorumMode, RecordEdit, RequestId, Service, ServiceStatus, Sibling,
+    StretchedCookie,
 };
 
-use crate::{NAMES, addr, contact, identity, name, numbered_cookie, pick};
+use crate::{NAMES, addr, contact, identity, name, numbered_cookie};
 
 /// A fuzzer-generated [`Command`]. A test checks that every `Command` variant is covered.
 #[derive(Arbitrary, Clone, Debug)]
@@ -18,8 +18,6 @@ pub enum FuzzCommand {
     Connect(u8),
     /// Ping a member.
     Ping(u8),
-    /// Change the encryption setting.
-    Encrypt(u8),
     /// Set the wall clock.
     Clock(u64),
     /// Resolve the seeds.
@@ -61,7 +59,6 @@ impl FuzzCommand {
         match *self {
             Self::Connect(to) => Command::Connect { request, contacts: vec![contact(to)] },
             Self::Ping(number) => Command::Ping { request, name: name(number % NAMES) },
-            Self::Encrypt(setting) => Command::Encrypt(*pick(Encryption::ALL, setting)),
             Self::Clock(millis) => Command::SetClock(millis),
             Self::Seeds => Command::ResolveSeeds,
             Self::Keys(how, cookie) => {

@@ -10,15 +10,16 @@ mod tests;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use arbitrary::Arbitrary;
-use chacha20poly1305::aead::AeadInOut;
-use chacha20poly1305::{XChaCha20Poly1305, XNonce};
+use chacha20::XChaCha20;
+use chacha20::cipher::{KeyIvInit, StreamCipher};
 use chisme_proto::{
-    ClusterName, Command, Config, Contact, Cookie, Encryption, Endpoints, Event, Greeting,
-    Identity, Input, Instant, KeyRing, Kind, LifelineId, Node, NodeName, Output, ProbeId, Received,
-    RequestId, SeedPort, Session, StretchedCookie, Warning,
+    ClusterName, Command, Config, Contact, Cookie, Endpoints, Event, Greeting, Identity, Input,
+    Instant, KeyRing, Kind, LifelineId, Node, NodeName, Output, ProbeId, Received, RequestId,
+    SeedPort, Session, StretchedCookie, Warning,
 };
 use hkdf::Hkdf;
 use hmac::{Hmac, KeyInit, Mac};
@@ -271,20 +272,12 @@ impl Member {
         } else {
             self.node.local().session
         };
-        let mut bytes = vec![1, kind, 0, 0, 0, 0];
+        let mut bytes = vec![2, kind, 0, 0, 0, 0];
         for number in [session(from).to_u64(), receiver.to_u64(), self.sequence] {
             bytes.extend(number.to_be_bytes());
         }
-        bytes.extend(&sections[..sections.len().min(1_178)]);
-        // If the node has encryption enabled, encrypt seven out of eight datagrams. `Keys`
-        // datagrams are always encrypted.
-        let others_encrypt =
-            self.node.status().encryption != Encryption::Off && !self.sequence.is_multiple_of(8);
-        if others_encrypt || kind == Kind::Keys as u8 {
-            encrypt(bytes)
-        } else {
-            authenticate(bytes)
-        }
+        bytes.extend(&sections[..sections.len().min(1_186)]);
+        encrypt(bytes)
     }
 
     /// Runs up to 200 steps and then advances the clock by two seconds.
@@ -437,12 +430,18 @@ impl Member {
 }
 
 impl Secrets {
-    /// Captures the nonce, challenge or token from an unencrypted `Hello`, `HelloAck` or `Probe`
-    /// datagram.
+    /// Captures the nonce, challenge or token from a `Hello`, `HelloAck` or `Probe` datagram, if it
+    /// is sealed with the first cookie.
     fn read(&mut self, datagram: &[u8]) {
-        // Skip the 30-byte header and the Sender section to reach the body.
-        let sender_len = usize::from(u16::from_be_bytes([datagram[31], datagram[32]]));
-        let Some(body) = datagram.get(30 + 3 + sender_len + 3..) else { return };
+        if datagram[2..6] != AUTHENTICATION_KEY[32..] {
+            return;
+        }
+        let (sealed, tag) = datagram.split_at(datagram.len() - 16);
+        let mut sections = sealed[30..].to_vec();
+        apply_key_stream(tag, &mut sections);
+        // Skip the Sender section to reach the body.
+        let sender_len = usize::from(u16::from_be_bytes([sections[1], sections[2]]));
+        let Some(body) = sections.get(3 + sender_len + 3..) else { return };
         // These offsets assume a 9-byte nonce and an IPv4 address.
         match Kind::decode(datagram[1]) {
             Some(Kind::Hello) => self.nonce = body.get(2..11).map(Vec::from),
@@ -506,34 +505,30 @@ fn sections(from: u8, kind: u8, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Derives the key for `purpose` and writes its id into the header of a datagram.
-fn key_for(purpose: &str, datagram: &mut [u8]) -> Vec<u8> {
-    let mut key = [0; 36];
+/// The HMAC key of the first cookie, followed by its key id.
+static AUTHENTICATION_KEY: LazyLock<[u8; 36]> = LazyLock::new(|| derive("authentication"));
+static ENCRYPTION_KEY: LazyLock<[u8; 32]> = LazyLock::new(|| derive("encryption"));
+
+fn derive<const N: usize>(purpose: &str) -> [u8; N] {
+    let mut key = [0; N];
     Hkdf::<Sha256>::new(None, &[0x5a; 32])
-        .expand(format!("chisme {purpose} key v1 default").as_bytes(), &mut key)
-        .expect("36 bytes are within what HKDF can give");
-    datagram[2..6].copy_from_slice(&key[32..]);
-    key[..32].to_vec()
+        .expand(format!("chisme {purpose} key v2 default").as_bytes(), &mut key)
+        .expect("a key is within what HKDF can give");
+    key
 }
 
-/// Turns a header and its sections into an encrypted datagram.
+/// Turns a header and its sections into a datagram.
 fn encrypt(mut bytes: Vec<u8>) -> Vec<u8> {
-    let key = key_for("encryption", &mut bytes);
-    let salt = [1; 8];
-    let nonce = [&salt, &bytes[6..14], &bytes[22..30]].concat();
-    let nonce: [u8; 24] = nonce.try_into().expect("three times 8 bytes");
-    let mut body = bytes.split_off(30);
-    bytes.extend(salt);
-    let cipher = XChaCha20Poly1305::new_from_slice(&key).expect("32 bytes");
-    let tag = cipher.encrypt_inout_detached(&XNonce::from(nonce), &bytes, (&mut body[..]).into());
-    [&bytes[..], &body, &tag.expect("the body is short enough to encrypt")].concat()
+    let (key, id) = AUTHENTICATION_KEY.split_at(32);
+    bytes[2..6].copy_from_slice(id);
+    let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length");
+    let tag = &mac.chain_update(&bytes).finalize().into_bytes()[..16];
+    apply_key_stream(tag, &mut bytes[30..]);
+    bytes.extend(tag);
+    bytes
 }
 
-/// Appends the HMAC tag to a header and its sections, without encrypting them.
-fn authenticate(mut bytes: Vec<u8>) -> Vec<u8> {
-    let key = key_for("datagram", &mut bytes);
-    let mac = Hmac::<Sha256>::new_from_slice(&key).expect("HMAC takes keys of any length");
-    let tag = mac.chain_update(&bytes).finalize().into_bytes();
-    bytes.extend(&tag[..16]);
-    bytes
+fn apply_key_stream(tag: &[u8], body: &mut [u8]) {
+    let cipher = XChaCha20::new_from_slices(&*ENCRYPTION_KEY, &[tag, &[0; 8]].concat());
+    cipher.expect("the nonce has 24 bytes").apply_keystream(body);
 }

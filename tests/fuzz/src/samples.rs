@@ -91,8 +91,8 @@ impl Sample {
     }
 }
 
-/// Extracts the kind and body from a golden vector. Returns `None` unless the vector is an
-/// unencrypted datagram.
+/// Extracts the kind and body from a golden vector. Returns `None` unless the vector lists
+/// the sections of a datagram.
 fn parse_vector(paragraph: &str) -> Option<(Kind, Vec<u8>)> {
     let mut lines = paragraph.lines().skip(1);
     let kind = lines.next()?.split(' ').nth(1)?;

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chisme_proto::{Event, Instant, Received, Warning};
-use chisme_sim::{SimCluster, describe, describe_cause, dissect, millis, secs};
+use chisme_sim::{SimCluster, describe, describe_cause, millis, secs};
 
 const REPORTS: &str = " reports: ";
 
@@ -101,12 +101,13 @@ impl Conversation {
     fn sent(&mut self) -> Vec<String> {
         let sent = &self.cluster.recorded()[self.shown..];
         self.shown += sent.len();
-        let shown = sent.iter().map(|datagram| (datagram, dissect::kind(&datagram.bytes)));
+        let shown = sent.iter().map(|datagram| (datagram, datagram.kind()));
         shown
             .filter(|(_, kind)| !BACKGROUND.contains(kind))
             .map(|(datagram, kind)| {
                 let (from, to) = (self.label(datagram.from), self.label(datagram.to));
-                let variant = if kind == "transfer" { variant(&datagram.bytes) } else { "" };
+                let variant =
+                    if kind == "transfer" { variant(&self.cluster.open(datagram)) } else { "" };
                 format!("{from} -> {to}  {kind}{variant}")
             })
             .collect()
@@ -160,12 +161,12 @@ fn membership_change(event: &Event) -> Option<String> {
 
 /// Returns the kind of the first item in a Transfer datagram. See "Records and messages" in
 /// protocol.md.
-fn variant(datagram: &[u8]) -> &'static str {
+fn variant(body: &[u8]) -> &'static str {
     const VARIANTS: [&str; 6] =
         [": new", ": requested", ": request", ": ack", ": checkpoint", ": offer"];
-    // Skip the header and the variable-length Sender section to reach the Body section.
-    let sender_len = usize::from(u16::from_be_bytes([datagram[31], datagram[32]]));
-    VARIANTS[usize::from(datagram[33 + sender_len + 4])]
+    // Skip the variable-length Sender section to reach the Body section.
+    let sender_len = usize::from(u16::from_be_bytes([body[1], body[2]]));
+    VARIANTS[usize::from(body[3 + sender_len + 4])]
 }
 
 fn duration(text: &str) -> Duration {

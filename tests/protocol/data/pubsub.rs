@@ -224,8 +224,7 @@ fn pubsub_adds_no_idle_traffic() {
     cluster.run_for(secs(3));
     cluster.record_datagrams();
     cluster.run_for(secs(60));
-    let kinds =
-        cluster.recorded().iter().map(|datagram| chisme_sim::dissect::kind(&datagram.bytes));
+    let kinds = cluster.recorded().iter().map(chisme_sim::Datagram::kind);
     assert_eq!(kinds.filter(|kind| *kind == "transfer").count(), 0);
 }
 

@@ -43,12 +43,12 @@ const MANY: usize = 40;
 /// Expected trace hashes, from a release build. They should change only if the protocol or a
 /// scenario's random choices change. In that case, paste in the hashes that the test prints.
 const HASHES: [(&str, u64, u64); 6] = [
-    ("auth-hostile", 1, 0x2458_1c0c_4558_6c29),
-    ("clock-step-back", 2, 0xea8a_b82b_17f9_0d3a),
-    ("dns-faults", 1, 0x0dfd_0063_e289_470d),
-    ("replay-after-restart", 1, 0x630c_7de5_8887_5d40),
-    ("split-half-heal", 2, 0x0252_93e9_308d_2d3b),
-    ("swizzle-clog", 1, 0x058c_d3c5_85d1_c114),
+    ("auth-hostile", 1, 0x99cd_177e_5864_ae58),
+    ("clock-step-back", 2, 0x6aba_29fa_b4c0_3bef),
+    ("dns-faults", 1, 0xef5e_9fba_1a86_ba2b),
+    ("replay-after-restart", 1, 0xd69f_7cd3_e786_af5b),
+    ("split-half-heal", 2, 0xaf54_4e88_1739_4c5e),
+    ("swizzle-clog", 1, 0x3fe0_0441_7067_d890),
 ];
 
 /// Returns the paths of the scenario files in the subdirectories of `simulations`, keyed by

@@ -33,7 +33,7 @@ fn incompatible_protocol_is_rejected_with_reason() {
     for seed in few_seeds(4, 20) {
         assert_refused(
             seed,
-            |setup| setup.config.versions = variants::version_range(2, 3),
+            |setup| setup.config.versions = variants::version_range(3, 4),
             |reason| match reason {
                 Refusal::Version { theirs, ours, .. } => theirs.min != ours.min,
                 _ => false,
@@ -46,7 +46,7 @@ fn incompatible_protocol_is_rejected_with_reason() {
 fn overlapping_protocol_ranges_are_accepted() {
     for seed in few_seeds(2, 10) {
         let mut cluster =
-            with_stranger(seed, |setup| setup.config.versions = variants::version_range(1, 3));
+            with_stranger(seed, |setup| setup.config.versions = variants::version_range(2, 4));
         cluster.expect_complete_within(secs(5));
     }
 }

@@ -107,7 +107,7 @@ fn rejected_nodes_do_not_block_newcomers() {
         cluster.expect_complete_within(secs(5));
         for i in 0..WINDOWS / 2 + 10 {
             let label = format!("stranger-{i}");
-            cluster.setup(&label).config.versions = chisme_proto::variants::version_range(2, 3);
+            cluster.setup(&label).config.versions = chisme_proto::variants::version_range(3, 4);
             cluster.start(&label);
             cluster.run_for(millis(30));
             cluster.power_off(&label);

@@ -115,8 +115,7 @@ fn replayed_redial_gets_one_answer_that_is_no_longer() {
     cluster.run_for(secs(10));
     let answers: Vec<_> = cluster.recorded().iter().filter(|one| one.to == victim).collect();
     assert_eq!(answers.len(), 1);
-    // Encryption would add eight bytes.
-    assert!(answers[0].bytes.len() + 8 <= redial.bytes.len());
+    assert!(answers[0].bytes.len() <= redial.bytes.len());
 }
 
 /// The seed name lists only the pod of a service that is scaled to zero and back.

@@ -1,7 +1,7 @@
 //! A node with the wrong cookie or cluster name gets no answer, and an advertised address cannot be
-//! used for traffic amplification. A running cluster can turn encryption on or off.
+//! used for traffic amplification.
 
-use chisme_proto::{Command, ContactResult, Encryption, Event, Rejection, Warning};
+use chisme_proto::{ContactResult, Event, Rejection, Warning};
 use chisme_sim::{Setup, SimCluster, few_seeds, keys, secs, seeds};
 
 use crate::fixtures::with_stranger;
@@ -97,24 +97,5 @@ fn advertised_victim_address_gets_no_amplification() {
             cluster.recorded().iter().filter(counted).map(|d| d.bytes.len()).sum()
         };
         assert!(bytes(true) <= bytes(false), "{} for {}", bytes(true), bytes(false));
-    }
-}
-
-/// Rolls encryption out node by node, first as `On` and then as `Required`, and rolls it back
-/// again.
-#[test]
-fn encryption_rollout_loses_no_member() {
-    for seed in seeds(5) {
-        let mut cluster = SimCluster::of(5, seed);
-        cluster.expect_complete_within(secs(5));
-        let since = cluster.now();
-        for encryption in [Encryption::On, Encryption::Required, Encryption::On, Encryption::Off] {
-            for label in cluster.running() {
-                cluster.command(&label, Command::Encrypt(encryption));
-                cluster.run_for(secs(5));
-            }
-        }
-        cluster.assert_complete();
-        cluster.assert_quiet(since, &[]);
     }
 }

@@ -47,7 +47,6 @@ spec:
             # another.
             - { name: CHISME_CLUSTER, value: "chisme.$(POD_NAMESPACE)" }
             - { name: CHISME_COOKIE_FILE, value: /etc/chisme-cookie/cookie }
-            - { name: CHISME_ENCRYPT, value: "true" }
             # A pod that cannot join stays unready, so a rollout stops instead of splitting the
             # cluster.
             - { name: CHISME_REQUIRE_SEEDS, value: "true" }

@@ -51,7 +51,6 @@ spec:
             - { name: CHISME_CLUSTER, value: "billing.$(POD_NAMESPACE)" }
             - { name: CHISME_CONNECT, value: "billing-cluster" }
             - { name: CHISME_COOKIE_FILE, value: /etc/chisme-cookie/cookie }
-            - { name: CHISME_ENCRYPT, value: "true" }
             - { name: CHISME_REQUIRE_SEEDS, value: "true" }
             - name: CHISME_HTTP
               value: "[::]:4780"

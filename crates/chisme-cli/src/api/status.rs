@@ -56,8 +56,6 @@ pub(crate) struct StatusReport {
     pub(crate) advertised: Vec<SocketAddr>,
     /// Where the cookie comes from. Does not contain the cookie.
     pub(crate) cookie: String,
-    /// The `--encrypt` setting: `false`, `true` or `required`.
-    pub(crate) encrypt: String,
     /// The accepted keys, primary key first. Empty if the status was requested through the `--http`
     /// address.
     pub(crate) keys: Vec<KeyRow>,
@@ -109,8 +107,6 @@ pub(crate) struct KeyRow {
     pub(crate) role: String,
     /// Whether this is the primary key, which the agent uses for sending.
     pub(crate) seals: bool,
-    /// Whether the agent also encrypts the datagrams that it sends with this key.
-    pub(crate) encrypts: bool,
     /// When the key last authenticated a received datagram: RFC 3339, UTC.
     #[cfg_attr(test, schema(required))]
     pub(crate) last_used: Option<String>,
@@ -176,7 +172,6 @@ impl KeyRow {
             cookie: origin.to_owned(),
             role: key.role.to_string(),
             seals: key.seals,
-            encrypts: key.encrypts,
             last_used,
         }
     }
@@ -220,10 +215,6 @@ fn seed_error_word(error: &SeedError) -> &'static str {
 
 /// The hint shown when a peer may have a different cookie or cluster name.
 pub(crate) const WRONG_KEY_HINT: &str = "different cookie or cluster name?";
-
-/// The hint shown when a node with `--encrypt required` receives unencrypted datagrams.
-pub(crate) const UNENCRYPTED_HINT: &str =
-    "this agent has --encrypt required: set --encrypt true or required on the sender";
 
 /// The body of an error response.
 #[derive(Clone, Debug, Serialize, Deserialize)]

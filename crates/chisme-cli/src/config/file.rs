@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::fs::Metadata;
 use std::path::{Path, PathBuf};
 
-use chisme::Encryption;
 use chisme_terminal::{UsageError, io_message};
 use clap::{Arg, ArgAction};
 use serde::Deserialize;
@@ -163,10 +162,6 @@ fn texts(value: &DeValue<'_>, setting: &Arg) -> Result<Vec<String>, &'static str
     if let Some(text) = value.as_str() {
         return Ok(vec![text.to_owned()]);
     }
-    if kind == TypeId::of::<Encryption>() {
-        let flag = value.as_bool().ok_or("expected true, false or \"required\"")?;
-        return Ok(vec![flag.to_string()]);
-    }
     // Accept integers only for numeric settings. TOML reads 1_000 as 1000, which would alter a
     // string setting such as the cookie.
     if kind == TypeId::of::<usize>() {
@@ -249,13 +244,13 @@ mod tests {
     #[test]
     fn toml_values_are_converted_to_flag_values() {
         let file = ConfigFile::parse(
-            "sname = 'a'\nbind = '0.0.0.0:1'\nconnect = ['one', 'two']\nmax_members = 1_000\nencrypt = true\n",
+            "sname = 'a'\nbind = '0.0.0.0:1'\nconnect = ['one', 'two']\nmax_members = 1_000\nlifelines = true\n",
         );
         let Ok(file) = file else { panic!("it is valid") };
         assert_eq!(file.settings["connect"], ["one", "two"]);
         assert_eq!(file.settings["bind"], ["0.0.0.0:1"]);
         assert_eq!(file.settings["max_members"], ["1000"]);
-        assert_eq!(file.settings["encrypt"], ["true"]);
+        assert_eq!(file.settings["lifelines"], ["true"]);
     }
 
     #[test]
@@ -289,7 +284,6 @@ mod tests {
             ("\nconnect = 7", "line 2, `connect`: expected a string or a list of strings"),
             ("sname = 7", "line 1, `sname`: expected a string"),
             ("lifelines = 'yes'", "line 1, `lifelines`: expected true or false"),
-            ("encrypt = 1", "line 1, `encrypt`: expected true, false or \"required\""),
             ("connect = []", "line 1, `connect`: the list is empty"),
             ("sname = ", "line 1: "),
         ] {

@@ -25,7 +25,7 @@ const EXTENSIONS: [&str; 3] = [".toml", ".json", ".hcl"];
 ///
 /// If a key disappears, the file may be only partly written, and applying it would silently reset
 /// that setting to its default.
-const REQUIRED_ON_RELOAD: [&[&str]; 3] = [&["cookie", "cookie_file"], &["encrypt"], &["connect"]];
+const REQUIRED_ON_RELOAD: [&[&str]; 2] = [&["cookie", "cookie_file"], &["connect"]];
 
 /// The parsed configuration files. Empty without `--config`.
 #[derive(Default)]

@@ -83,8 +83,7 @@ pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -
             stale_timeout: args.stale_timeout,
             down_retention: args.down_retention,
         })
-        .record_retention(args.down_retention.max(args.stale_timeout))
-        .encryption(args.encrypt);
+        .record_retention(args.down_retention.max(args.stale_timeout));
     if let Some(time) = args.max_freeze {
         builder = builder.max_freeze(time);
     }

@@ -1,27 +1,33 @@
-//! A key derived from a cookie, which authenticates datagrams and can encrypt them.
+//! The keys derived from a cookie, and the cipher that seals datagrams with them.
+//!
+//! The cipher is SIV (Rogaway and Shrimpton, "Deterministic Authenticated-Encryption", 2006,
+//! section 4): the HMAC of a datagram is both its tag and the nonce of its encryption. So a sender
+//! needs neither a counter nor randomness, which a restored virtual machine would repeat. See
+//! protocol.md, "Encryption".
 
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
-use ring::{hkdf, hmac};
+use chacha20::cipher::{KeyIvInit, StreamCipher};
+use chacha20::{XChaCha20, XNonce};
+use hkdf::Hkdf;
+use hmac::{Hmac, KeyInit, Mac};
+use sha2::Sha256;
 use subtle::ConstantTimeEq;
-use zeroize::{Zeroize, Zeroizing};
+use zeroize::Zeroizing;
 
 use super::StretchedCookie;
 use crate::ParseError;
 use crate::types::numbered;
 use crate::{ClusterName, Instant};
 
-/// The length of a datagram's trailing authentication tag (truncated HMAC-SHA-256, or Poly1305).
+/// The length of a datagram's trailing authentication tag, a truncated HMAC-SHA-256.
 pub(crate) const TAG_LEN: usize = 16;
 
-/// The length of an XChaCha20-Poly1305 nonce. A nonce must never be reused with the same key.
-pub(crate) const NONCE_LEN: usize = 24;
-
-const HKDF_INFO: &[u8] = b"chisme datagram key v1 ";
-const HKDF_INFO_ENCRYPTION: &[u8] = b"chisme encryption key v1 ";
+/// The HKDF labels. SIV's proof needs its two keys to be independent.
+const AUTHENTICATION_LABEL: &[u8] = b"chisme authentication key v2 ";
+const ENCRYPTION_LABEL: &[u8] = b"chisme encryption key v2 ";
 
 numbered! {
     /// What a node allows the holders of a key to do. Every key opens datagrams.
@@ -41,8 +47,7 @@ numbered! {
     }
 }
 
-/// The id of a key, as it appears in the header of unencrypted datagrams. The id does not reveal
-/// the cookie.
+/// The id of a key, as it appears in the header of a datagram. The id does not reveal the cookie.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyId(pub(crate) u32);
 
@@ -67,121 +72,78 @@ impl FromStr for KeyId {
     }
 }
 
-/// A datagram key with precomputed HMAC state. Clones share the key material.
+/// The authentication key and the encryption key of one cookie. Clones share the key material.
 #[derive(Clone)]
 pub(crate) struct Key {
     pub(crate) id: KeyId,
-    /// The id that identifies this key in the header of encrypted datagrams.
-    pub(crate) encrypted_id: KeyId,
     /// The secret this key was derived from, kept so that it can be sent to members that lack it.
     pub(crate) cookie: StretchedCookie,
-    /// The HMAC key. Note that `ring` does not zeroize it on drop.
-    mac: Arc<hmac::Key>,
-    /// The XChaCha20-Poly1305 key.
+    /// The HMAC's state after its key.
+    mac: Arc<Hmac<Sha256>>,
+    /// The XChaCha20 key.
     encryption: Arc<Zeroizing<[u8; 32]>>,
     pub(super) role: KeyRole,
     pub(super) last_used: Option<Instant>,
 }
 
-/// The HKDF output length: a 32-byte key followed by a 4-byte id.
-const KEY_AND_ID: usize = 36;
-
-/// Requests [`KEY_AND_ID`] bytes of output from HKDF.
-struct KeyAndId;
-
-impl hkdf::KeyType for KeyAndId {
-    fn len(&self) -> usize {
-        KEY_AND_ID
-    }
-}
-
-/// Derives a key and its id, bound to `purpose` and the cluster name.
-fn expand(
-    secret: &hkdf::Prk,
-    purpose: &[u8],
+/// Derives `N` bytes that are bound to `label` and the cluster name.
+fn expand<const N: usize>(
+    secret: &Hkdf<Sha256>,
+    label: &[u8],
     cluster: &ClusterName,
-) -> (Zeroizing<[u8; 32]>, KeyId) {
-    let mut derived = Zeroizing::new([0; KEY_AND_ID]);
-    let info = [purpose, cluster.as_str().as_bytes()];
-    secret
-        .expand(&info, KeyAndId)
-        .and_then(|bytes| bytes.fill(derived.as_mut()))
-        .expect("36 bytes are within what HKDF can give");
-    let mut key = Zeroizing::new([0; 32]);
-    key.copy_from_slice(&derived[..32]);
-    let id = derived[32..].try_into().expect("four bytes are left");
-    (key, KeyId(u32::from_be_bytes(id)))
+) -> Zeroizing<[u8; N]> {
+    let mut derived = Zeroizing::new([0; N]);
+    let info = [label, cluster.as_str().as_bytes()];
+    secret.expand_multi_info(&info, derived.as_mut()).expect("a key is within HKDF's limit");
+    derived
 }
 
 impl Key {
     pub(super) fn derive(cookie: &StretchedCookie, cluster: &ClusterName, role: KeyRole) -> Self {
-        let secret = hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(cookie.expose_secret());
-        let (key, id) = expand(&secret, HKDF_INFO, cluster);
-        let (encryption, encrypted_id) = expand(&secret, HKDF_INFO_ENCRYPTION, cluster);
+        let secret = Hkdf::<Sha256>::new(None, cookie.expose_secret());
+        let key_and_id = expand::<36>(&secret, AUTHENTICATION_LABEL, cluster);
+        let (key, id) = key_and_id.split_last_chunk().expect("four bytes follow the key");
         Self {
-            id,
-            encrypted_id,
+            id: KeyId(u32::from_be_bytes(*id)),
             cookie: cookie.clone(),
-            mac: Arc::new(hmac::Key::new(hmac::HMAC_SHA256, &*key)),
-            encryption: Arc::new(encryption),
+            mac: Arc::new(Hmac::new_from_slice(key).expect("HMAC takes keys of any length")),
+            encryption: Arc::new(expand(&secret, ENCRYPTION_LABEL, cluster)),
             role,
             last_used: None,
         }
     }
 
-    pub(super) fn has_id(&self, id: KeyId) -> bool {
-        self.id == id || self.encrypted_id == id
+    /// Returns the tag of `bytes`, and encrypts all but their first `HEADER_LEN` in place.
+    ///
+    /// The header's length is a constant, because the tag does not cover it.
+    pub(crate) fn encrypt<const HEADER_LEN: usize>(&self, bytes: &mut [u8]) -> [u8; TAG_LEN] {
+        let tag = self.tag(bytes);
+        self.apply_key_stream(&tag, &mut bytes[HEADER_LEN..]);
+        tag
     }
 
-    /// Encrypts `body` in place and returns a tag that authenticates both `header` and `body`.
-    pub(crate) fn encrypt(
+    /// Reverses [`encrypt`](Self::encrypt), and checks the tag in constant time. If this returns
+    /// `false`, the caller must not read `bytes`.
+    #[must_use]
+    pub(crate) fn decrypt<const HEADER_LEN: usize>(
         &self,
-        nonce: [u8; NONCE_LEN],
-        header: &[u8],
-        body: &mut [u8],
-    ) -> [u8; TAG_LEN] {
-        let (key, nonce) = self.cipher(nonce);
-        let tag = key.seal_in_place_separate_tag(nonce, Aad::from(header), body);
-        let tag = tag.expect("a datagram is shorter than the cipher allows");
-        tag.as_ref().try_into().expect("Poly1305 has 16 bytes")
-    }
-
-    /// Decrypts `body` in place. Returns `false` if authentication fails.
-    pub(crate) fn decrypt(
-        &self,
-        nonce: [u8; NONCE_LEN],
-        header: &[u8],
-        body: &mut [u8],
+        bytes: &mut [u8],
         tag: &[u8; TAG_LEN],
     ) -> bool {
-        let (key, nonce) = self.cipher(nonce);
-        key.open_in_place_separate_tag(nonce, Aad::from(header), (*tag).into(), body, 0..).is_ok()
-    }
-
-    /// Derives the ChaCha20-Poly1305 subkey and nonce from an XChaCha20-Poly1305 nonce.
-    ///
-    /// The `chacha20poly1305` crate implements the whole construction, but is five times slower on
-    /// short datagrams.
-    fn cipher(&self, nonce: [u8; NONCE_LEN]) -> (LessSafeKey, Nonce) {
-        let (first, last) = nonce.split_at(16);
-        let first = first.try_into().expect("16 bytes");
-        let mut key = chacha20::hchacha::<chacha20::R20>((&**self.encryption).into(), first);
-        let cipher = UnboundKey::new(&CHACHA20_POLY1305, &key).expect("32 bytes");
-        key.zeroize();
-        let mut nonce = [0; 12];
-        nonce[4..].copy_from_slice(last);
-        (LessSafeKey::new(cipher), Nonce::assume_unique_for_key(nonce))
+        self.apply_key_stream(tag, &mut bytes[HEADER_LEN..]);
+        self.tag(bytes).ct_eq(tag).into()
     }
 
     /// Returns the truncated HMAC of `bytes`.
     pub(crate) fn tag(&self, bytes: &[u8]) -> [u8; TAG_LEN] {
-        let full = hmac::sign(&self.mac, bytes);
-        full.as_ref()[..TAG_LEN].try_into().expect("SHA-256 has 32 bytes")
+        let full = Hmac::clone(&self.mac).chain_update(bytes).finalize().into_bytes();
+        full[..TAG_LEN].try_into().expect("SHA-256 has 32 bytes")
     }
 
-    /// Checks in constant time that `tag` authenticates `bytes`.
-    pub(crate) fn verify(&self, bytes: &[u8], tag: &[u8; TAG_LEN]) -> bool {
-        self.tag(bytes).ct_eq(tag).into()
+    fn apply_key_stream(&self, tag: &[u8; TAG_LEN], body: &mut [u8]) {
+        let mut nonce = XNonce::default();
+        nonce[..TAG_LEN].copy_from_slice(tag);
+        XChaCha20::new((&**self.encryption).into(), &nonce).apply_keystream(body);
     }
 }
 

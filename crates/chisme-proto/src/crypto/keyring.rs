@@ -5,7 +5,6 @@
 //! key to the cluster name, so a different cluster name has the same effect as a different cookie.
 
 use super::{Key, KeyId, KeyRole, StretchedCookie};
-use crate::types::numbered;
 use crate::{ClusterName, Instant};
 
 /// The maximum number of keys that a ring accepts in addition to the sealing key.
@@ -17,28 +16,8 @@ pub const MAX_KEPT_KEYS: usize = 2 * MAX_ACCEPTED_KEYS;
 /// The maximum number of revoked keys that a keyring remembers.
 const MAX_REVOKED_KEYS: usize = 16;
 
-numbered! {
-    /// Whether a node encrypts its datagrams, and whether it requires other nodes to. All datagrams
-    /// are authenticated.
-    ///
-    /// To change a running cluster without downtime, set every node to `On` before any node is set
-    /// to `Required`. The names in text are `false`, `true` and `required`.
-    #[derive(Default)]
-    #[non_exhaustive]
-    pub enum Encryption {
-        /// Sends unencrypted datagrams. Accepts both encrypted and unencrypted datagrams.
-        #[default]
-        Off = 0 "false",
-        /// Sends encrypted datagrams. Accepts both encrypted and unencrypted datagrams.
-        On = 1 "true",
-        /// Sends encrypted datagrams and drops plain ones as
-        /// [`Rejection::Unencrypted`](crate::Rejection::Unencrypted).
-        Required = 2 "required",
-    }
-}
-
-/// The keys of a node. One key seals (authenticates and optionally encrypts) outgoing datagrams;
-/// every key opens incoming ones.
+/// The keys of a node. One key seals (authenticates and encrypts) outgoing datagrams; every key
+/// opens incoming ones.
 #[derive(Clone, Debug)]
 pub struct KeyRing {
     cluster: ClusterName,
@@ -47,7 +26,6 @@ pub struct KeyRing {
     accepted: Vec<Key>,
     /// Revoked keys, oldest first. They stay revoked even if a new configuration lists them.
     revoked: Vec<Key>,
-    encryption: Encryption,
 }
 
 /// The status of one key, for display. It does not reveal the cookie.
@@ -59,8 +37,6 @@ pub struct KeyStatus {
     pub role: KeyRole,
     /// Whether this node seals datagrams with it. Every key in use opens them.
     pub seals: bool,
-    /// Whether this node also encrypts the datagrams that it seals with it.
-    pub encrypts: bool,
     /// When it last opened a datagram.
     pub last_used: Option<Instant>,
 }
@@ -83,44 +59,18 @@ impl KeyRing {
             primary: Key::derive(cookie, cluster, KeyRole::Primary),
             accepted: Vec::new(),
             revoked: Vec::new(),
-            encryption: Encryption::Off,
         }
     }
 
     /// Returns a keyring for the same cluster that contains only the key derived from `cookie`.
     pub fn replaced(&self, cookie: &StretchedCookie) -> Self {
-        Self::new(cookie, &self.cluster).encrypting(self.encryption)
+        Self::new(cookie, &self.cluster)
     }
 
     /// Also accepts datagrams sealed with the key of `cookie`, for example during a key rotation.
     pub fn accepting(mut self, cookie: &StretchedCookie) -> Self {
         self.accept(cookie, KeyRole::Configured);
         self
-    }
-
-    /// Sets whether datagrams are encrypted. Default: [`Encryption::Off`].
-    pub const fn encrypting(mut self, encryption: Encryption) -> Self {
-        self.encryption = encryption;
-        self
-    }
-
-    pub(crate) const fn set_encryption(&mut self, encryption: Encryption) {
-        self.encryption = encryption;
-    }
-
-    /// Returns the encryption setting.
-    pub const fn encryption(&self) -> Encryption {
-        self.encryption
-    }
-
-    /// Returns whether outgoing datagrams are encrypted.
-    pub(crate) fn encrypts(&self) -> bool {
-        self.encryption != Encryption::Off
-    }
-
-    /// Returns whether incoming datagrams must be encrypted.
-    pub(crate) fn requires_encryption(&self) -> bool {
-        self.encryption == Encryption::Required
     }
 
     /// Returns the id of the sealing key.
@@ -153,7 +103,6 @@ impl KeyRing {
             tracing::error!(%revoked, %kept, "the cookie was revoked: keeping the previous cookie");
             self.primary = before.primary.clone();
         }
-        self.encryption = before.encryption;
         self.revoked = before.revoked;
         for key in std::mem::take(&mut self.accepted) {
             if self.find_revoked(key.id).is_some() {
@@ -271,9 +220,8 @@ impl KeyRing {
         let mut all = Vec::new();
         for key in self.keys() {
             let seals = key.id == self.primary.id;
-            let encrypts = seals && self.encrypts();
             let last_used = key.last_used;
-            all.push(KeyStatus { id: key.id, role: key.role, seals, encrypts, last_used });
+            all.push(KeyStatus { id: key.id, role: key.role, seals, last_used });
         }
         all
     }
@@ -282,10 +230,8 @@ impl KeyRing {
         &self.primary
     }
 
-    /// Looks up a key by either of its ids. Encrypted and unencrypted datagrams use different ids
-    /// for the same key.
     pub(crate) fn find(&self, id: KeyId) -> Option<&Key> {
-        self.keys().find(|key| key.has_id(id))
+        self.keys().find(|key| key.id == id)
     }
 
     pub(crate) fn revoked(&self) -> Vec<KeyId> {
@@ -293,7 +239,7 @@ impl KeyRing {
     }
 
     pub(crate) fn find_revoked(&self, id: KeyId) -> Option<&Key> {
-        self.revoked.iter().find(|key| key.has_id(id))
+        self.revoked.iter().find(|key| key.id == id)
     }
 
     fn find_mut(&mut self, id: KeyId) -> Option<&mut Key> {

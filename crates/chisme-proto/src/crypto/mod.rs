@@ -6,6 +6,6 @@ mod derived_key;
 mod keyring;
 
 pub use cookie::{Cookie, StretchedCookie};
-pub(crate) use derived_key::{Key, NONCE_LEN, TAG_LEN};
+pub(crate) use derived_key::{Key, TAG_LEN};
 pub use derived_key::{KeyId, KeyRole};
-pub use keyring::{Encryption, KeyReport, KeyRing, KeyStatus, MAX_ACCEPTED_KEYS, MAX_KEPT_KEYS};
+pub use keyring::{KeyReport, KeyRing, KeyStatus, MAX_ACCEPTED_KEYS, MAX_KEPT_KEYS};

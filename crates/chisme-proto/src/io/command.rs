@@ -6,9 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use super::Output;
 use super::{CandidacyCommand, CandidacyId};
 use crate::RequestId;
-use crate::{
-    Encryption, Endpoints, Identity, KeyId, KeyRing, NodeName, RecordEdit, StretchedCookie,
-};
+use crate::{Endpoints, Identity, KeyId, KeyRing, NodeName, RecordEdit, StretchedCookie};
 
 /// The maximum number of contacts in one [`Command::Connect`].
 pub const MAX_CONTACTS: usize = 64;
@@ -39,8 +37,6 @@ pub enum Command {
     Leave,
     /// Replace the list of the other nodes on this host, as read from the runtime directory.
     SetSiblings(Vec<Sibling>),
-    /// Use this encryption setting from now on.
-    Encrypt(Encryption),
     /// Seal datagrams with this keyring's first key from now on. Its other keys replace the
     /// configured keys. Previously used keys are retired: they still open datagrams, but cannot
     /// authorize key changes.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::Warning;
 use crate::types::numbered;
 use crate::{
-    Change, Counters, DownCause, Encryption, Endpoints, Instant, KeyId, KeyStatus, MemberState,
-    NodeName, NodeState, NotReady, Reachability, Record, Session,
+    Change, Counters, DownCause, Endpoints, Instant, KeyId, KeyStatus, MemberState, NodeName,
+    NodeState, NotReady, Reachability, Record, Session,
 };
 
 /// The maximum number of source addresses for which rejected datagrams are reported separately.
@@ -167,6 +167,4 @@ pub struct NodeStatus {
     pub keys: Vec<KeyStatus>,
     /// The key whose cookie the driver has last reported as saved.
     pub saved_key: Option<KeyId>,
-    /// The encryption setting.
-    pub encryption: Encryption,
 }

@@ -7,7 +7,7 @@ use super::{
     CandidacyError, CandidacyId, ContactReport, Event, Grant, Handover, MemberKeys, StopReason,
 };
 use crate::types::{Index, ProbeToken};
-use crate::{KeyId, PublishError, Received, RecordError, RequestId, StretchedCookie};
+use crate::{KeyId, PublishError, Received, RecordError, RequestId, StretchedCookie, SwimMessage};
 
 /// An opaque id of a probe, which the driver returns if the target host refuses or answers the
 /// probe.
@@ -47,6 +47,9 @@ pub enum Output {
         /// refused". A driver may instead send it like any other datagram, which makes crash
         /// detection slower.
         probe: Option<ProbeId>,
+        /// The SWIM message inside, for a driver that classifies its traffic: the header of an
+        /// encrypted datagram shows only the kind. `None` if the datagram has waited for a path.
+        swim: Option<SwimMessage>,
     },
     /// Send a datagram from a new socket. If a reply arrives within a second, pass it to the node
     /// as a datagram from `to`.

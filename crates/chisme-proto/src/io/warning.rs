@@ -202,9 +202,6 @@ const fn explain(reason: Rejection) -> &'static str {
         }
         Rejection::WrongVersion => " with an unsupported protocol version: upgrade the older node",
         Rejection::NotAllowed => ", which is outside the allowed networks",
-        Rejection::Unencrypted => {
-            " without encryption, which this node requires: enable encryption on the sender"
-        }
         Rejection::KeyChangeRefused => {
             " tried to change the keys with an old cookie, and had no effect"
         }

@@ -23,9 +23,6 @@ impl Node {
             Command::Forget(name) => self.forget(&name),
             Command::Leave => self.leave(),
             Command::SetSiblings(siblings) => self.components.join.set_siblings(siblings),
-            Command::Encrypt(encryption) => {
-                self.components.security.keys.set_encryption(encryption)
-            }
             Command::SetKeys(new) => {
                 let keys = &mut self.components.security.keys;
                 *keys = new.inheriting_from(keys.clone());

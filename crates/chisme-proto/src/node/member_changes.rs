@@ -158,7 +158,7 @@ impl Node {
             }
         }
         for bytes in self.components.paths.take_held(&id, self.now) {
-            self.output(Output::Transmit { to: path, bytes, probe: None });
+            self.output(Output::Transmit { to: path, bytes, probe: None, swim: None });
         }
     }
 }

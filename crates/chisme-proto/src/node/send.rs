@@ -37,7 +37,7 @@ impl Node {
     pub(super) fn send(&mut self, to: SocketAddr, session: Session, body: &Body<'_>, by: Carrier) {
         let bytes = self.run(|components, cx| components.security.seal(session, body, None, cx));
         self.output(match by {
-            Carrier::Datagram => Output::Transmit { to, bytes, probe: None },
+            Carrier::Datagram => Output::Transmit { to, bytes, probe: None, swim: body.swim() },
             Carrier::NewSocket => Output::TransmitFromNewSocket { to, bytes },
             Carrier::Lifeline(lifeline) => Output::OpenLifeline { lifeline, to, bytes },
         });
@@ -50,7 +50,7 @@ impl Node {
         let path = entry.path();
         let bytes = self.run(|components, cx| components.security.seal(to.session, body, None, cx));
         match path {
-            Some(to) => self.output(Output::Transmit { to, bytes, probe: None }),
+            Some(to) => self.output(Output::Transmit { to, bytes, probe: None, swim: body.swim() }),
             // Don't queue pub/sub messages: the few queue slots are needed for membership traffic.
             // The message will arrive via another member or be retransmitted.
             None if carries_message(body) => {
@@ -92,7 +92,7 @@ impl Node {
         }
         let bytes =
             self.run(|components, cx| components.security.seal(to.session, body, digest, cx));
-        self.output(Output::Transmit { to: addr, bytes, probe });
+        self.output(Output::Transmit { to: addr, bytes, probe, swim: body.swim() });
         if digest.is_some() {
             self.run(|components, cx| components.paths.try_better(to, cx));
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use zeroize::Zeroizing;
 
+use super::outbound::seal_in_place;
 use super::rate_limits::{AnswerClass, class_at};
 use super::{PADDED_HANDSHAKE_LEN, Security};
 use crate::context::{Action, Context};
@@ -50,7 +51,7 @@ pub(crate) struct Datagram<'a> {
 }
 
 impl Security {
-    /// Authenticates and parses a datagram, decrypting it into `plain` if necessary.
+    /// Authenticates and parses a datagram, decrypting it into `plain`.
     pub(crate) fn open<'a>(
         &mut self,
         from: SocketAddr,
@@ -62,12 +63,7 @@ impl Security {
         if opened == Err(Rejection::UnknownKey) {
             self.refuse_revoked_key(from, bytes, cx);
         }
-        let Opened { header, body, key, is_encrypted } = opened?;
-        // Check for encryption only after authentication, so that `Unencrypted` is reported only
-        // for senders that know the cookie.
-        if !is_encrypted && self.keys.requires_encryption() {
-            return Err(Rejection::Unencrypted);
-        }
+        let Opened { header, body, key } = opened?;
         let Some(kind) = Kind::from_u8(header.kind) else {
             cx.counters.unknown_kinds += 1;
             return Ok(Inbound::Ignored);
@@ -98,16 +94,11 @@ impl Security {
             // attacks.
             return Err(Rejection::Malformed);
         }
-        if kind == Kind::Keys && !is_encrypted {
-            // Keys datagrams can carry key material, so they must be encrypted.
-            return Err(Rejection::Malformed);
-        }
         if !is_usable(from) || !parsed.sender.endpoints.all().all(is_usable) {
             return Err(Rejection::Malformed);
         }
         // Drop endpoints outside the allowed networks. If none remain, the source address is used.
         parsed.sender.endpoints = cx.restrict(parsed.sender.endpoints);
-        cx.counters.unencrypted += u64::from(!is_encrypted);
         cx.counters.unknown_sections += u64::from(parsed.unknown_sections);
         Ok(Inbound::Named(Datagram {
             peer: Peer {
@@ -191,8 +182,8 @@ impl Security {
             return;
         }
         let (header, mut bytes) = self.encode_unsealed(caller, &body, None, cx);
-        self.seal_in_place(&key, &header, &mut bytes, cx);
-        cx.output(Output::Transmit { to, bytes, probe: None });
+        seal_in_place(&key, &header, &mut bytes, cx);
+        cx.output(Output::Transmit { to, bytes, probe: None, swim: None });
     }
 
     /// Opens a Hello or Redial sealed with a revoked key. Returns the key, the sender's session and
@@ -205,9 +196,6 @@ impl Security {
         let key = self.keys.find_revoked(envelope::key_id(bytes).ok()?)?;
         let mut plain = Zeroizing::new(Vec::new());
         let opened = envelope::open_with(key, bytes, &mut plain).ok()?;
-        if !opened.is_encrypted && self.keys.requires_encryption() {
-            return None;
-        }
         let kind = Kind::from_u8(opened.header.kind)?;
         let answer = match wire::parse_anonymous(kind, opened.body).ok()? {
             Body::Redial(redial) => Body::RedialAck(redial.nonce),

@@ -1,5 +1,5 @@
-//! Authentication and replay protection. Every datagram passes through this component, in both
-//! directions.
+//! Authentication, encryption and replay protection. Every datagram passes through this component,
+//! in both directions.
 
 mod inbound; // opens incoming datagrams
 mod key_rotation; // changes the keys of all members
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::limit::OncePer;
 use crate::types::Index;
-use crate::wire::envelope::{Salt, Sequence};
+use crate::wire::envelope::Sequence;
 use crate::{Instant, KeyId, KeyRing, Usage};
 use key_rotation::KeyChanges;
 use rate_limits::Answers;
@@ -35,7 +35,6 @@ pub(crate) struct Security {
     pub(crate) keys: KeyRing,
     /// The key whose cookie is persisted and will be loaded on the next start.
     pub(crate) saved_key: Option<KeyId>,
-    salt: Salt,
     sequence: Sequence,
     pub(crate) windows: Windows,
     answers: Answers,
@@ -46,11 +45,10 @@ pub(crate) struct Security {
 }
 
 impl Security {
-    pub(crate) fn new(keys: KeyRing, salt: Salt, now: Instant) -> Self {
+    pub(crate) fn new(keys: KeyRing, now: Instant) -> Self {
         Self {
             keys,
             saved_key: None,
-            salt,
             sequence: Sequence::default(),
             windows: Windows::default(),
             answers: Answers::new(now),

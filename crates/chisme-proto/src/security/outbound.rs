@@ -3,7 +3,7 @@
 use super::{PADDED_HANDSHAKE_LEN, Security};
 use crate::Session;
 use crate::context::Context;
-use crate::crypto::Key;
+use crate::crypto::{Key, TAG_LEN};
 use crate::wire::envelope::{self, Header};
 use crate::wire::{self, Body, Kind};
 
@@ -17,7 +17,7 @@ impl Security {
         cx: &mut Context<'_>,
     ) -> Vec<u8> {
         let (header, mut datagram) = self.encode_unsealed(receiver, body, digest, cx);
-        self.seal_in_place(self.keys.primary(), &header, &mut datagram, cx);
+        seal_in_place(self.keys.primary(), &header, &mut datagram, cx);
         datagram
     }
 
@@ -47,8 +47,7 @@ impl Security {
             sender.endpoints = all_endpoints;
         }
         body.append_to(&sender, &mut datagram);
-        if kind == Kind::HelloAck && datagram.len() + envelope::MAX_SEAL_LEN > PADDED_HANDSHAKE_LEN
-        {
+        if kind == Kind::HelloAck && datagram.len() + TAG_LEN > PADDED_HANDSHAKE_LEN {
             // Re-encode without the fallback endpoints, because a HelloAck must not be larger than
             // the Hello.
             datagram = envelope::start();
@@ -64,24 +63,19 @@ impl Security {
         }
         (header, datagram)
     }
+}
 
-    /// Appends the authentication tag, encrypting the body if encryption is enabled. A `Keys`
-    /// datagram can carry secrets, so it is always encrypted.
-    pub(super) fn seal_in_place(
-        &self,
-        key: &Key,
-        header: &Header,
-        datagram: &mut Vec<u8>,
-        cx: &mut Context<'_>,
-    ) {
-        let encrypts = self.keys.encrypts() || header.kind == Kind::Keys as u8;
-        envelope::seal(key, encrypts.then_some(self.salt), header, datagram);
-        debug_assert!(
-            header.kind != Kind::HelloAck as u8 || datagram.len() <= PADDED_HANDSHAKE_LEN
-        );
-        cx.counters.datagrams_sent += 1;
-        cx.counters.bytes_sent += datagram.len() as u64;
-    }
+/// Encrypts and authenticates a datagram from [`Security::encode_unsealed`], and counts it as sent.
+pub(super) fn seal_in_place(
+    key: &Key,
+    header: &Header,
+    datagram: &mut Vec<u8>,
+    cx: &mut Context<'_>,
+) {
+    envelope::seal(key, header, datagram);
+    debug_assert!(header.kind != Kind::HelloAck as u8 || datagram.len() <= PADDED_HANDSHAKE_LEN);
+    cx.counters.datagrams_sent += 1;
+    cx.counters.bytes_sent += datagram.len() as u64;
 }
 
 /// Returns whether this kind of datagram lists all of the sender's endpoints, rather than one per

@@ -187,7 +187,7 @@ impl VersionRange {
 
 impl Default for VersionRange {
     fn default() -> Self {
-        Self { min: 1, max: 1 }
+        Self { min: 2, max: 2 }
     }
 }
 

@@ -19,6 +19,7 @@ mod record;
 mod record_limits;
 mod service;
 mod status;
+mod swim_message;
 mod tags;
 mod time;
 
@@ -57,5 +58,6 @@ pub use service::{
 };
 pub use status::MemberState;
 pub(crate) use status::{Incarnation, LAST_INCARNATION, Status};
+pub use swim_message::SwimMessage;
 pub use tags::{Tags, TagsIter};
 pub use time::Instant;

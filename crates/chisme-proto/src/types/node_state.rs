@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 
 use super::numbered;
 
-/// The finding for a node that answers only over TCP, with its three possible causes.
+/// The finding for a node that answers only over TCP, with its possible causes.
 pub(crate) const IGNORES_HANDSHAKE: &str = "is running, but does not accept this node. It probably \
-    has a different cookie or cluster name. Otherwise, it requires encryption, or UDP is blocked \
-    (Docker needs -p 4747:4747/udp too)";
+    has a different cookie or cluster name. Otherwise, UDP is blocked (Docker needs \
+    -p 4747:4747/udp too)";
 
 numbered! {
     /// The state of a node in relation to its cluster.

@@ -1,10 +1,10 @@
-//! The envelope of every datagram: a fixed header, a body of sections, and a tag over both. The
-//! body may be encrypted.
+//! The envelope of every datagram: a fixed header, an encrypted body of sections, and a tag over
+//! both.
 //!
 //! This module handles keys and byte offsets, and does not interpret the body. See protocol.md,
 //! "Datagrams".
 
-use crate::crypto::{Key, KeyId, KeyRing, NONCE_LEN, TAG_LEN};
+use crate::crypto::{Key, KeyId, KeyRing, TAG_LEN};
 use crate::{Rejection, Session};
 
 /// The maximum datagram size, in bytes of UDP payload. It fits the minimum IPv6 MTU: 1,280 bytes
@@ -17,22 +17,11 @@ pub(crate) const MIN_DATAGRAM: usize = 750;
 /// The size of the fixed header, in bytes.
 pub(crate) const HEADER_LEN: usize = 30;
 
-/// The envelope overhead of an unencrypted datagram, in bytes.
+/// The envelope overhead of a datagram, in bytes.
 pub(crate) const OVERHEAD: usize = HEADER_LEN + TAG_LEN;
 
-/// The size of the salt that precedes an encrypted body.
-const SALT_LEN: usize = 8;
-
-/// The maximum number of bytes that sealing adds to a datagram.
-pub(crate) const MAX_SEAL_LEN: usize = TAG_LEN + SALT_LEN;
-
-/// The maximum body size. It always leaves room for the salt, so it is the same with and without
-/// encryption.
-pub(crate) const MAX_BODY: usize = MAX_DATAGRAM - OVERHEAD - SALT_LEN;
-
-/// A random per-process value that keeps nonces unique even if two processes have the same session.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Salt(pub(crate) [u8; SALT_LEN]);
+/// The maximum body size, in bytes.
+pub(crate) const MAX_BODY: usize = MAX_DATAGRAM - OVERHEAD;
 
 /// A datagram's sequence number. It starts at 1 for each process and isn't reset by a new session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,32 +45,17 @@ pub(crate) fn start() -> Vec<u8> {
     datagram
 }
 
-/// Fills in the header of a buffer from [`start`] and appends the authentication tag. Encrypts the
-/// body if `salt` is given.
-pub(crate) fn seal(key: &Key, salt: Option<Salt>, header: &Header, datagram: &mut Vec<u8>) {
-    let id = if salt.is_some() { key.encrypted_id } else { key.id };
+/// Fills in the header of a buffer from [`start`], encrypts the body, and appends the tag.
+pub(crate) fn seal(key: &Key, header: &Header, datagram: &mut Vec<u8>) {
     datagram[0] = header.version;
     datagram[1] = header.kind;
-    datagram[2..6].copy_from_slice(&id.0.to_be_bytes());
+    datagram[2..6].copy_from_slice(&key.id.0.to_be_bytes());
     datagram[6..14].copy_from_slice(&header.sender.to_u64().to_be_bytes());
     datagram[14..22].copy_from_slice(&header.receiver.to_u64().to_be_bytes());
     datagram[22..30].copy_from_slice(&header.sequence.0.to_be_bytes());
-    let tag = if let Some(salt) = salt {
-        datagram.splice(HEADER_LEN..HEADER_LEN, salt.0);
-        let (front, body) = datagram.split_at_mut(HEADER_LEN + SALT_LEN);
-        key.encrypt(nonce(front), front, body)
-    } else {
-        key.tag(datagram)
-    };
+    let tag = key.encrypt::<HEADER_LEN>(datagram);
     datagram.extend_from_slice(&tag);
     debug_assert!(datagram.len() <= MAX_DATAGRAM, "a body longer than allowed");
-}
-
-/// Returns the nonce of an encrypted datagram: the salt, the session of the sender, and the
-/// sequence number.
-fn nonce(front: &[u8]) -> [u8; NONCE_LEN] {
-    let parts = [&front[HEADER_LEN..HEADER_LEN + SALT_LEN], &front[6..14], &front[22..30]];
-    parts.concat().try_into().expect("three times 8 bytes")
 }
 
 /// An authenticated datagram.
@@ -92,18 +66,23 @@ pub(crate) struct Opened<'a> {
     pub(crate) body: &'a [u8],
     /// The key that sealed the datagram.
     pub(crate) key: KeyId,
-    pub(crate) is_encrypted: bool,
 }
 
 /// Reads the key id from a datagram's header, without authenticating it.
 pub(crate) fn key_id(datagram: &[u8]) -> Result<KeyId, Rejection> {
+    let (sealed, _) = split(datagram)?;
+    Ok(KeyId(u32::from_be_bytes(at(sealed, 2))))
+}
+
+/// Checks a datagram's length, and separates the header and the body from the tag.
+const fn split(datagram: &[u8]) -> Result<(&[u8], &[u8; TAG_LEN]), Rejection> {
     if datagram.len() > MAX_DATAGRAM {
         return Err(Rejection::TooLarge);
     }
-    let (authenticated, _) = datagram.split_last_chunk::<TAG_LEN>().ok_or(Rejection::Malformed)?;
-    let (header, _) =
-        authenticated.split_first_chunk::<HEADER_LEN>().ok_or(Rejection::Malformed)?;
-    Ok(KeyId(u32::from_be_bytes(at(header, 2))))
+    match datagram.split_last_chunk() {
+        Some((sealed, tag)) if sealed.len() >= HEADER_LEN => Ok((sealed, tag)),
+        _ => Err(Rejection::Malformed),
+    }
 }
 
 /// Returns the kind that a datagram's header claims.
@@ -121,31 +100,28 @@ pub(crate) fn open<'a>(
     open_with(key, datagram, plain)
 }
 
-/// Authenticates a datagram with `key`. An encrypted body is decrypted into `plain`.
+/// Returns the plain body of a datagram that one of the keys has sealed, for tests and for tools
+/// that inspect recorded traffic. A node does not need it.
+///
+/// # Errors
+/// The reason for which a node with these keys would reject the envelope.
+pub fn open_datagram(keys: &KeyRing, datagram: &[u8]) -> Result<Vec<u8>, Rejection> {
+    Ok(open(keys, datagram, &mut Vec::new())?.body.to_vec())
+}
+
+/// Authenticates a datagram with `key`, and decrypts it into `plain`.
 pub(crate) fn open_with<'a>(
     key: &Key,
     datagram: &'a [u8],
     plain: &'a mut Vec<u8>,
 ) -> Result<Opened<'a>, Rejection> {
-    let is_encrypted = key_id(datagram)? == key.encrypted_id;
-    let (authenticated, tag) =
-        datagram.split_last_chunk::<TAG_LEN>().ok_or(Rejection::Malformed)?;
-    let (header, body) =
-        authenticated.split_first_chunk::<HEADER_LEN>().ok_or(Rejection::Malformed)?;
-    let body = if is_encrypted {
-        let split = authenticated.split_at_checked(HEADER_LEN + SALT_LEN);
-        let (front, encrypted) = split.ok_or(Rejection::Malformed)?;
-        plain.clear();
-        plain.extend_from_slice(encrypted);
-        if !key.decrypt(nonce(front), front, plain, tag) {
-            return Err(Rejection::BadTag);
-        }
-        plain
-    } else if key.verify(authenticated, tag) {
-        body
-    } else {
+    let (sealed, tag) = split(datagram)?;
+    plain.clear();
+    plain.extend_from_slice(sealed);
+    if !key.decrypt::<HEADER_LEN>(plain, tag) {
         return Err(Rejection::BadTag);
-    };
+    }
+    let (header, body) = plain.split_at(HEADER_LEN);
     let header = Header {
         version: header[0],
         kind: header[1],
@@ -153,11 +129,11 @@ pub(crate) fn open_with<'a>(
         receiver: Session::from_u64(u64::from_be_bytes(at(header, 14))),
         sequence: Sequence(u64::from_be_bytes(at(header, 22))),
     };
-    Ok(Opened { header, body, key: key.id, is_encrypted })
+    Ok(Opened { header, body, key: key.id })
 }
 
 /// Returns `N` bytes of the header, starting at `offset`.
-fn at<const N: usize>(header: &[u8; HEADER_LEN], offset: usize) -> [u8; N] {
+fn at<const N: usize>(header: &[u8], offset: usize) -> [u8; N] {
     header[offset..offset + N].try_into().expect("every field lies within the header")
 }
 
@@ -171,57 +147,56 @@ mod tests {
         KeyRing::new(&StretchedCookie::stretch(&cookie), &ClusterName::default())
     }
 
-    fn sealed(salt: Option<Salt>, body: &[u8]) -> Vec<u8> {
-        let header = Header {
-            version: 1,
-            kind: 7,
-            sender: Session::from_u64(0x0102_0304_0506_0708),
-            receiver: Session::from_u64(9),
-            sequence: Sequence(3),
-        };
+    const HEADER: Header = Header {
+        version: 2,
+        kind: 7,
+        sender: Session::from_u64(0x0102_0304_0506_0708),
+        receiver: Session::from_u64(9),
+        sequence: Sequence(3),
+    };
+
+    fn sealed(header: &Header, body: &[u8]) -> Vec<u8> {
         let mut datagram = start();
         datagram.extend_from_slice(body);
-        seal(ring().primary(), salt, &header, &mut datagram);
+        seal(ring().primary(), header, &mut datagram);
         datagram
     }
 
-    /// Returns a plaintext and an encrypted datagram with the same body.
-    fn both() -> [Vec<u8>; 2] {
-        [None, Some(Salt([7; 8]))].map(|salt| sealed(salt, b"body"))
-    }
-
     #[test]
-    fn each_node_opens_plain_and_encrypted_datagrams() {
-        for datagram in both() {
-            let mut plain = Vec::new();
-            let opened = open(&ring(), &datagram, &mut plain).expect("authentic");
-            let header = opened.header;
-            assert_eq!((header.version, header.kind, header.sequence), (1, 7, Sequence(3)));
-            assert_eq!(header.sender, Session::from_u64(0x0102_0304_0506_0708));
-            assert_eq!((opened.body, opened.key), (&b"body"[..], ring().id()));
+    fn bodies_of_every_length_round_trip() {
+        let mut plain = Vec::new();
+        for len in 0..=MAX_BODY {
+            let body = &vec![7; len];
+            let datagram = sealed(&HEADER, body);
+            assert_eq!(datagram.len(), len + 46);
+            let expected = Opened { header: HEADER, body, key: ring().id() };
+            assert_eq!(open(&ring(), &datagram, &mut plain), Ok(expected));
         }
     }
 
+    /// A virtual machine that is restored from a snapshot repeats its headers.
     #[test]
-    fn encrypted_datagram_hides_its_body_and_is_8_bytes_longer() {
-        let [plain, encrypted] = both();
-        assert_eq!((plain.len(), encrypted.len()), (OVERHEAD + 4, OVERHEAD + 12));
-        let has_body = |datagram: &[u8]| datagram.windows(4).any(|bytes| bytes == b"body");
-        assert!(has_body(&plain) && !has_body(&encrypted));
+    fn datagrams_that_differ_in_one_bit_share_no_key_stream() {
+        let mut other_body = [0; 64];
+        other_body[63] = 1;
+        let other_header = Header { sequence: Sequence(2), ..HEADER };
+        let streams = [(HEADER, [0; 64]), (HEADER, other_body), (other_header, [0; 64])]
+            .map(|(header, body)| sealed(&header, &body)[HEADER_LEN..][..32].to_vec());
+        assert!(streams[0] != streams[1] && streams[0] != streams[2], "{streams:?}");
+        assert!(!streams.contains(&vec![0; 32]), "the body is encrypted");
     }
 
     #[test]
     fn corrupted_and_truncated_datagrams_are_rejected() {
         let mut plain = Vec::new();
-        for datagram in both() {
-            for bit in 0..datagram.len() * 8 {
-                let mut flipped = datagram.clone();
-                flipped[bit / 8] ^= 1 << (bit % 8);
-                assert!(open(&ring(), &flipped, &mut plain).is_err(), "bit {bit}");
-            }
-            for len in 0..datagram.len() {
-                assert!(open(&ring(), &datagram[..len], &mut plain).is_err(), "{len} bytes");
-            }
+        let datagram = sealed(&HEADER, b"body");
+        for bit in 0..datagram.len() * 8 {
+            let mut flipped = datagram.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert!(open(&ring(), &flipped, &mut plain).is_err(), "bit {bit}");
+        }
+        for len in 0..datagram.len() {
+            assert!(open(&ring(), &datagram[..len], &mut plain).is_err(), "{len} bytes");
         }
     }
 

@@ -117,7 +117,7 @@ impl Network {
         let from = self.process(n).addr;
         while let Some(output) = self.node_mut(n).poll_output() {
             match output {
-                Output::Transmit { to, bytes, probe } => {
+                Output::Transmit { to, bytes, probe, .. } => {
                     if self.forges_icmp_to == Some(n) {
                         self.refuse(from, probe);
                     }

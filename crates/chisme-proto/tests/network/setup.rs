@@ -21,9 +21,7 @@ pub(crate) struct Setup {
 
 impl Setup {
     pub(super) fn new(n: u8) -> Self {
-        let cookie = Cookie::new(&"5a".repeat(32)).expect("the cookie is valid");
-        let keys = KeyRing::new(&StretchedCookie::stretch(&cookie), &ClusterName::default());
-        Self { addr: addr(n), identity: identity(n), config: Config::new(keys) }
+        Self { addr: addr(n), identity: identity(n), config: Config::new(keys()) }
     }
 
     /// Makes the node listen on `addr` and advertise it.
@@ -31,6 +29,11 @@ impl Setup {
         self.addr = addr;
         self.identity.endpoints = Endpoints::one(addr);
     }
+}
+
+pub(crate) fn keys() -> KeyRing {
+    let cookie = Cookie::new(&"5a".repeat(32)).expect("the cookie is valid");
+    KeyRing::new(&StretchedCookie::stretch(&cookie), &ClusterName::default())
 }
 
 pub(crate) fn identity(n: u8) -> Identity {

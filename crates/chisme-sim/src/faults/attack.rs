@@ -75,7 +75,7 @@ impl Attacker {
             }
         };
         let Some((from, bytes)) = forged else { return false };
-        world.inject(target, Datagram { from, to, bytes });
+        world.inject(target, Datagram { from, to, bytes, swim: None });
         true
     }
 
@@ -112,7 +112,7 @@ impl Attacker {
     fn recording(&mut self, to: SocketAddr, world: &World, kind: Option<u8>) -> Option<Forged> {
         // Sample at random. The target receives plenty of traffic, so this usually finds a match.
         for _ in 0..MAX_CANDIDATES {
-            let Datagram { from, to: receiver, bytes } =
+            let Datagram { from, to: receiver, bytes, .. } =
                 world.datagram_log.datagrams.choose(&mut self.rng)?;
             let is_fit = kind.is_none() || bytes.get(1).copied() == kind;
             if *receiver == to && !bytes.is_empty() && is_fit {

@@ -167,7 +167,7 @@ fn timer_always_due_is_unsafe() {
 fn excessive_send_rate_is_unsafe() {
     let storm = |cluster: &mut SimCluster| {
         let to = cluster.address("n3");
-        let datagram = || Output::Transmit { to, bytes: vec![0], probe: None };
+        let datagram = || Output::Transmit { to, bytes: vec![0], probe: None, swim: None };
         faulty(&mut cluster.world, 2)
             .forged_outputs
             .extend(std::iter::repeat_with(datagram).take(5_000));

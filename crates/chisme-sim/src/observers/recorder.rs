@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chisme_proto::{DownCause, Event, MemberState, NodeName, Received};
 
-use crate::world::{Observer, ProcessState, Sent, World, change, dissect, seconds};
+use crate::world::{Observer, ProcessState, Sent, World, change, seconds};
 
 /// The maximum number of datagrams buffered between reads of the history. Also caps `receipts`.
 const MAX_FLIGHTS: usize = 200_000;
@@ -184,7 +184,7 @@ impl Observer for Recorder {
             arrived: sent.arrives.map(|after| seconds(world.now + after)),
             from: number(sent.from),
             to: number(sent.to),
-            kind: dissect::kind(sent.bytes),
+            kind: sent.kind(),
         });
     }
 }

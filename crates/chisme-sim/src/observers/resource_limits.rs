@@ -243,7 +243,6 @@ mod tests {
             tombstones,
             windows,
             keys: Vec::new(),
-            encryption: chisme_proto::Encryption::Off,
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::world::{Observer, Sent, World, dissect};
+use crate::world::{Observer, Sent, World};
 
 /// An amount of traffic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -36,7 +36,7 @@ impl TrafficMeter {
 
 impl Observer for TrafficMeter {
     fn sent(&mut self, _: &World, sent: &Sent<'_>) {
-        let traffic = self.sent.entry(dissect::kind(sent.bytes)).or_default();
+        let traffic = self.sent.entry(sent.kind()).or_default();
         traffic.datagrams += 1;
         traffic.bytes += sent.bytes.len() as u64;
     }

@@ -283,7 +283,7 @@ impl SimCluster {
     pub fn inject(&mut self, from: SocketAddr, to: &str, bytes: &[u8]) {
         let index = self.index(to);
         let to = self.world.hosts[index].source_for(from).expect("an address of that family");
-        self.world.inject(index, Datagram { from, to, bytes: bytes.to_vec() });
+        self.world.inject(index, Datagram { from, to, bytes: bytes.to_vec(), swim: None });
     }
 
     /// Keeps every datagram sent from now on, for [`recorded`](Self::recorded).

@@ -167,6 +167,15 @@ impl SimCluster {
         &self.world.datagram_log.datagrams
     }
 
+    /// Returns the decrypted body of a datagram that was sealed with the default keys.
+    ///
+    /// # Panics
+    /// If it was sealed with other keys, or is damaged.
+    pub fn open(&self, datagram: &Datagram) -> Vec<u8> {
+        let body = chisme_proto::open_datagram(&self.world.config.keys, &datagram.bytes);
+        body.unwrap_or_else(|reason| panic!("the datagram cannot be opened: {reason}"))
+    }
+
     /// Returns the datagrams sent to addresses without a machine.
     pub fn astray(&self) -> &[Datagram] {
         &self.world.datagram_log.astray

@@ -105,3 +105,13 @@ pub(crate) struct Sent<'a> {
     /// The datagram's latency, or `None` if it is lost, rejected or held back.
     pub(crate) arrives: Option<Duration>,
 }
+
+impl Sent<'_> {
+    /// Returns the name under which reports count these bytes.
+    pub(crate) fn kind(&self) -> &'static str {
+        match self.datagram {
+            Some(datagram) => datagram.kind(),
+            None => super::dissect::kind(self.bytes),
+        }
+    }
+}

@@ -1,6 +1,6 @@
 //! The event loop: advances virtual time, dispatches queued events and executes node outputs.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use chisme_proto::{
     CandidacyCommand, Command, DEFAULT_PORT, Event, Input, Instant, Output, ProbeId,
@@ -252,7 +252,10 @@ impl World {
         let now = self.now;
         let log = &mut self.hosts[index].log;
         match output {
-            Output::Transmit { to, bytes, probe } => self.transmit(index, to, bytes, probe),
+            Output::Transmit { to, bytes, probe, swim } => {
+                // `from` is a placeholder until the route is known.
+                self.transmit(index, Datagram { from: to, to, bytes, swim }, probe);
+            }
             Output::TransmitFromNewSocket { to, bytes } => {
                 self.send_from_ephemeral_port(index, to, bytes)
             }
@@ -313,7 +316,7 @@ impl World {
         }
     }
 
-    fn transmit(&mut self, index: usize, to: SocketAddr, bytes: Vec<u8>, asks: Option<ProbeId>) {
+    fn transmit(&mut self, index: usize, mut datagram: Datagram, asks: Option<ProbeId>) {
         let run = self.hosts[index].run;
         let probe = asks.map(|probe| PendingProbe { host: index, run, probe });
         if probe.is_some() {
@@ -323,11 +326,11 @@ impl World {
             // Each probe is sent from its own socket, so it gets an ephemeral port.
             let port =
                 if probe.is_some() { self.ephemeral_ports.next_port() } else { DEFAULT_PORT };
-            // `from` is a placeholder: `transmit_routed` fills in the source address.
-            return self.transmit_routed(index, port, Datagram { from: to, to, bytes }, probe);
+            return self.transmit_routed(index, port, datagram, probe);
         }
+        let to = datagram.to;
         let Some(from) = self.hosts[index].source_for(to) else { return };
-        let datagram = Datagram { from, to, bytes };
+        datagram.from = from;
         self.datagram_log.take(&datagram, self.now);
         let receiver = self.receiver(to);
         self.forward(index, receiver, datagram, probe);

@@ -133,7 +133,7 @@ pub(crate) struct World {
     /// Maps addresses to machine indices. Nothing depends on the iteration order.
     pub(crate) machine_by_addr: FastMap<SocketAddr, usize>,
     /// The default node configuration.
-    config: Config,
+    pub(crate) config: Config,
     /// The interned names and sessions, shared by all nodes' views.
     registry: SharedRegistry,
     pub(crate) network: SimNetwork,

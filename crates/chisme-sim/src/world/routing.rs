@@ -168,7 +168,7 @@ impl World {
         self.datagram_log.take(&datagram, self.now);
         match topology.route(index, port, to, self.now) {
             Route::To(Arrival { machine, from, to }) => {
-                let datagram = Datagram { from, to, bytes: datagram.bytes };
+                let datagram = Datagram { from, to, ..datagram };
                 self.forward(index, machine, datagram, probe);
             }
             Route::Refused | Route::Nowhere => self.lose(index, &datagram),
@@ -211,11 +211,16 @@ impl World {
             Waiting { host: index, run: self.hosts[index].run, to, until: now + RESPONSE_TIMEOUT };
         self.ephemeral_ports.waiting.insert(port, waiting);
         if self.topology.is_some() {
-            return self.transmit_routed(index, port, Datagram { from: to, to, bytes }, None);
+            return self.transmit_routed(
+                index,
+                port,
+                Datagram { from: to, to, bytes, swim: None },
+                None,
+            );
         }
         let Some(mut from) = self.hosts[index].source_for(to) else { return };
         from.set_port(port);
-        let datagram = Datagram { from, to, bytes };
+        let datagram = Datagram { from, to, bytes, swim: None };
         self.datagram_log.take(&datagram, self.now);
         let receiver = self.receiver(to);
         self.forward(index, receiver, datagram, None);

@@ -8,8 +8,8 @@ use std::{fmt, io};
 
 use chisme_proto::selection::Retention;
 use chisme_proto::{
-    ClusterName, Config, Cookie, DEFAULT_PORT, Detector, Encryption, IpNet, NodeName, Record,
-    SeedCadence, Service, Session, Sibling, VersionRange,
+    ClusterName, Config, Cookie, DEFAULT_PORT, Detector, IpNet, NodeName, Record, SeedCadence,
+    Service, Session, Sibling, VersionRange,
 };
 use tokio::sync::watch;
 
@@ -103,7 +103,6 @@ pub struct Builder {
     pub(super) watch_runtime: bool,
     pub(crate) had_peers: bool,
     pub(super) require_seeds: bool,
-    pub(super) encryption: Encryption,
     pub(super) allowed: Vec<IpNet>,
     pub(super) save_cookie: Option<SaveCookie>,
     pub(super) platform: Arc<dyn Platform>,
@@ -159,7 +158,6 @@ impl Builder {
             watch_runtime: true,
             had_peers: false,
             require_seeds: false,
-            encryption: Encryption::Off,
             allowed: Vec::new(),
             save_cookie: None,
             platform: platform::current(),
@@ -194,14 +192,6 @@ impl Builder {
         save: impl Fn(Cookie) -> std::io::Result<()> + Send + Sync + 'static,
     ) -> Self {
         self.save_cookie = Some(Arc::new(save));
-        self
-    }
-
-    /// Sets whether the node encrypts its datagrams, and whether it drops unencrypted ones.
-    ///
-    /// Default: [`Encryption::Off`], which only authenticates datagrams.
-    pub fn encryption(mut self, encryption: Encryption) -> Self {
-        self.encryption = encryption;
         self
     }
 
@@ -463,7 +453,7 @@ impl Builder {
         };
         check_count(&self.accepted).map_err(StartError::invalid)?;
         let keys = key_ring(cookie, &self.accepted, cluster);
-        let mut config = Config::new(keys.encrypting(self.encryption));
+        let mut config = Config::new(keys);
         config.detector =
             Detector::new(self.down_after, self.max_freeze).map_err(StartError::invalid)?;
         config.seeds = self.cadence.clone();

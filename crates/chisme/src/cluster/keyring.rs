@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chisme_proto::{Cookie, Encryption, KeyChange, KeyId, KeyRing, MemberKeys, MemberState};
+use chisme_proto::{Cookie, KeyChange, KeyId, KeyRing, MemberKeys, MemberState};
 use tokio::sync::oneshot;
 
 use super::cookie_cache::{check_count, key_ring, stretch};
@@ -16,8 +16,8 @@ const BUSY_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Manages this node's cookie and the cluster's keys. Returned by [`Cluster::keyring`].
 ///
-/// Each key is derived from a cookie. A node *seals* (authenticates, and optionally encrypts)
-/// outgoing datagrams with one key, and *accepts* incoming datagrams sealed with any of its keys.
+/// Each key is derived from a cookie. A node *seals* (authenticates and encrypts) outgoing
+/// datagrams with one key, and *accepts* incoming datagrams sealed with any of its keys.
 ///
 /// To rotate the cookie of a running cluster, call [`add`](Self::add) and then
 /// [`use_only`](Self::use_only).
@@ -89,12 +89,6 @@ impl Keyring<'_> {
         let platform = &self.cluster.fixed().platform;
         let stretched = platform.unblock(move || cookies.iter().map(stretch).collect()).await;
         Ok(self.cluster.request(Request::SetAccepted(stretched)).await?)
-    }
-
-    /// Changes this node's encryption setting. [`Encryption`] describes the rollout order for a
-    /// running cluster. Cancel safe.
-    pub async fn set_encryption(self, encryption: Encryption) -> Result<(), Stopped> {
-        self.cluster.request(Request::Encrypt(encryption)).await
     }
 
     /// Returns the id of the key that is derived from `cookie` in this cluster. Cancel safe.

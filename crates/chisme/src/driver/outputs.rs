@@ -19,7 +19,7 @@ impl Driver {
 
     fn execute(&mut self, output: Output) {
         match output {
-            Output::Transmit { to, bytes, probe } => self.transmit(to, &bytes, probe),
+            Output::Transmit { to, bytes, probe, .. } => self.transmit(to, &bytes, probe),
             Output::TransmitFromNewSocket { to, bytes } => {
                 self.transmit_from_new_socket(to, &bytes)
             }

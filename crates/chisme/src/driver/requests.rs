@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme_proto::{
-    CandidacyCommand, CandidacyError, CandidacyId, Command, Contact, ContactReport, Encryption,
-    Input, KeyChange, KeyRing, MemberKeys, MemberState, NodeName, PublishError, RecordEdit,
-    RecordError, RequestId, StretchedCookie, Tags, Term, Warning,
+    CandidacyCommand, CandidacyError, CandidacyId, Command, Contact, ContactReport, Input,
+    KeyChange, KeyRing, MemberKeys, MemberState, NodeName, PublishError, RecordEdit, RecordError,
+    RequestId, StretchedCookie, Tags, Term, Warning,
 };
 use tokio::sync::oneshot;
 
@@ -61,7 +61,6 @@ pub(crate) enum Request {
     Leave,
     SetKeys(Box<KeyRing>),
     SetAccepted(Vec<StretchedCookie>),
-    Encrypt(Encryption),
     ChangeKeys {
         change: KeyChange,
         answer: oneshot::Sender<Result<Vec<MemberKeys>, Error>>,
@@ -172,7 +171,6 @@ impl Driver {
                 }
                 Command::SetKeys(*keys)
             }
-            Request::Encrypt(encryption) => Command::Encrypt(encryption),
             Request::ChangeKeys { change, answer } => {
                 self.answers.insert(id, Answer::ChangeKeys(answer));
                 Command::ChangeKeys { request: id, change }
@@ -269,7 +267,6 @@ impl Driver {
                 id: key.id,
                 role: key.role,
                 seals: key.seals,
-                encrypts: key.encrypts,
                 last_used: key.last_used.map(|at| self.clock.time_of_day(at)),
             });
         }

@@ -52,8 +52,6 @@ pub struct KeyUse {
     pub role: KeyRole,
     /// Whether this node seals outgoing datagrams with the key.
     pub seals: bool,
-    /// Whether this node also encrypts those datagrams.
-    pub encrypts: bool,
     /// When the key last authenticated an incoming datagram.
     pub last_used: Option<SystemTime>,
 }

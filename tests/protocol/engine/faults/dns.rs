@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme_sim::{SimCluster, dissect, millis, secs};
+use chisme_sim::{SimCluster, millis, secs};
 
 /// Starts n4, which resolves its seeds n0 to n3 about once per second. The seeds are never started,
 /// so the addresses that n4 dials depend only on DNS.
@@ -26,9 +26,7 @@ fn dialed(cluster: &mut SimCluster, time: Duration) -> BTreeSet<SocketAddr> {
     let before = cluster.recorded().len();
     cluster.run_for(time);
     let sent = cluster.recorded()[before..].iter();
-    sent.filter(|datagram| dissect::kind(&datagram.bytes) == "hello")
-        .map(|hello| hello.to)
-        .collect()
+    sent.filter(|datagram| datagram.kind() == "hello").map(|hello| hello.to).collect()
 }
 
 fn addresses(cluster: &SimCluster, nodes: &[usize]) -> BTreeSet<SocketAddr> {

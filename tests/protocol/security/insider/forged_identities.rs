@@ -115,7 +115,7 @@ impl Impostor {
                 forger.session = self.claimed[asker];
                 // Extract the token by stripping the section header and the two trailing one-byte
                 // fields.
-                let echo = sections(question)[1];
+                let echo = &sections(question)[1];
                 let token = &echo[3..echo.len() - 2];
                 let body = [forger.sender.clone(), section(BODY, token)].concat();
                 let reply = forger.seal(ECHO_REPLY, &question.bytes[6..14], &body);

@@ -2,7 +2,10 @@
 //! with the real encoder.
 
 use std::net::SocketAddr;
+use std::sync::LazyLock;
 
+use chacha20::XChaCha20;
+use chacha20::cipher::{KeyIvInit, StreamCipher};
 use chisme_proto::RecordEdit;
 use chisme_sim::{Datagram, SimCluster, secs};
 use hkdf::Hkdf;
@@ -47,16 +50,13 @@ pub(crate) struct Forger {
 impl Forger {
     /// Creates a forger that impersonates the sender of `datagram`.
     pub(crate) fn after(datagram: &Datagram, seed: u64) -> Self {
-        let mut key = [0; 36];
-        Hkdf::<Sha256>::new(None, &[0xc0; 32])
-            .expand(b"chisme datagram key v1 default", &mut key)
-            .expect("36 bytes are within what HKDF can give");
+        let key = derive::<36>("authentication");
         let sections = sections(datagram);
         let sender = sections.iter().find(|section| section[0] == SENDER_SECTION);
         Self {
             from: datagram.from,
             session: u64::from_be_bytes(datagram.bytes[6..14].try_into().expect("eight bytes")),
-            sender: sender.expect("every datagram names its sender").to_vec(),
+            sender: sender.expect("every datagram names its sender").clone(),
             key_id: key[32..].try_into().expect("four bytes"),
             mac: Hmac::new_from_slice(&key[..32]).expect("HMAC accepts any key length"),
             sequence: 1_000_000,
@@ -107,7 +107,7 @@ impl Forger {
         let mut body = self.sender.clone();
         for section in sections(model) {
             if section[0] != SENDER_SECTION {
-                body.extend_from_slice(section);
+                body.extend(section);
             }
         }
         let kept = if self.rng.random_bool(0.8) { self.sender.len() } else { 0 };
@@ -137,16 +137,32 @@ impl Forger {
 
     pub(crate) fn seal(&mut self, kind: u8, receiver: &[u8], body: &[u8]) -> Vec<u8> {
         self.sequence += 1;
-        let mut datagram = vec![1, kind];
+        let mut datagram = vec![2, kind];
         datagram.extend_from_slice(&self.key_id);
         datagram.extend_from_slice(&self.session.to_be_bytes());
         datagram.extend_from_slice(receiver);
         datagram.extend_from_slice(&self.sequence.to_be_bytes());
         datagram.extend_from_slice(body);
         let tag = self.mac.clone().chain_update(&datagram).finalize().into_bytes();
+        apply_key_stream(&tag[..TAG_LEN], &mut datagram[HEADER_LEN..]);
         datagram.extend_from_slice(&tag[..TAG_LEN]);
         datagram
     }
+}
+
+/// Derives a key of the simulator's default cookie and cluster name.
+fn derive<const N: usize>(purpose: &str) -> [u8; N] {
+    let mut key = [0; N];
+    Hkdf::<Sha256>::new(None, &[0xc0; 32])
+        .expand(format!("chisme {purpose} key v2 default").as_bytes(), &mut key)
+        .expect("a key is within what HKDF can give");
+    key
+}
+
+fn apply_key_stream(tag: &[u8], body: &mut [u8]) {
+    static KEY: LazyLock<[u8; 32]> = LazyLock::new(|| derive("encryption"));
+    let cipher = XChaCha20::new_from_slices(&*KEY, &[tag, &[0; 8]].concat());
+    cipher.expect("the nonce has 24 bytes").apply_keystream(body);
 }
 
 /// Returns a member's short ID: the first 4 bytes of its name hash, followed by the XOR of the two
@@ -156,14 +172,17 @@ fn short_id(session: u64, label: &str) -> Vec<u8> {
     [&Sha256::digest(format!("{label}@sim"))[..4], &folded[4..]].concat()
 }
 
-/// Returns the sections of a datagram, including their headers.
-pub(crate) fn sections(datagram: &Datagram) -> Vec<&[u8]> {
-    let mut body = &datagram.bytes[HEADER_LEN..datagram.bytes.len() - TAG_LEN];
+/// Returns the decrypted sections of a datagram, including their headers.
+pub(crate) fn sections(datagram: &Datagram) -> Vec<Vec<u8>> {
+    let (sealed, tag) = datagram.bytes.split_at(datagram.bytes.len() - TAG_LEN);
+    let mut plain = sealed[HEADER_LEN..].to_vec();
+    apply_key_stream(tag, &mut plain);
+    let mut body = &plain[..];
     let mut sections = Vec::new();
     while body.len() >= 3 {
         let len = 3 + usize::from(u16::from_be_bytes([body[1], body[2]]));
         let (section, rest) = body.split_at(len);
-        sections.push(section);
+        sections.push(section.to_vec());
         body = rest;
     }
     sections

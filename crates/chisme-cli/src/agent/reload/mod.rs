@@ -4,8 +4,8 @@
 pub(crate) mod handle; // how the API asks for a reload
 
 use anyhow::bail;
+use chisme::Cluster;
 use chisme::internal::ClusterExt;
-use chisme::{Cluster, Encryption};
 
 use self::handle::Outcome;
 use crate::agent::AgentState;
@@ -88,16 +88,6 @@ impl Reloader {
             tracing::info!("reload: reloaded the tags and services from the configuration file");
         }
         let has_new_cookies = self.cookies.apply(cookies, &settings, state, "reload").await?;
-        let has_new_encryption = settings.args.encrypt != self.settings.args.encrypt;
-        if has_new_encryption {
-            cluster.keyring().set_encryption(settings.args.encrypt).await?;
-            let now = match settings.args.encrypt {
-                Encryption::Off => "datagrams are no longer encrypted",
-                Encryption::On => "datagrams are encrypted, and plain ones are accepted",
-                _ => "datagrams are encrypted, and plain ones are dropped",
-            };
-            tracing::info!("reload: {now}");
-        }
         let has_new_seeds = settings.seeds != self.settings.seeds;
         if has_new_seeds {
             let names = seed_setting::names(&settings.seeds);
@@ -106,8 +96,8 @@ impl Reloader {
             let shown: Vec<String> = settings.seeds.iter().map(ToString::to_string).collect();
             tracing::info!("reload: the seeds are now {shown:?}");
         }
-        if !(has_new_record || has_new_cookies || has_new_encryption || has_new_seeds) {
-            tracing::info!("reload: no changes to the cookie, encryption, seeds, tags or services");
+        if !(has_new_record || has_new_cookies || has_new_seeds) {
+            tracing::info!("reload: no changes to the cookie, seeds, tags or services");
         }
         cluster.refresh_seeds().await?;
 

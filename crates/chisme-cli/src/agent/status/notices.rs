@@ -9,7 +9,7 @@ use chisme::{Event, NodeState};
 
 use crate::api::events::EventKind;
 use crate::api::formats::rfc3339;
-use crate::api::status::{Notice, UNENCRYPTED_HINT, WRONG_KEY_HINT};
+use crate::api::status::{Notice, WRONG_KEY_HINT};
 
 /// The maximum number of notices per kind. The oldest notice is evicted first.
 const MAX_NOTICES_PER_KIND: usize = 8;
@@ -89,15 +89,15 @@ impl Notices {
         self.entries.push_back(Entry { at, described, count });
     }
 
-    /// Returns the notices from the last minute about peers that use a different cookie or
-    /// encryption setting. Once this node is ready, an unknown key is the sender's problem.
+    /// Returns the notices from the last minute about peers that use a different cookie. Once this
+    /// node is ready, an unknown key is the sender's problem.
     pub(crate) fn mismatches(&self, state: NodeState, now: SystemTime) -> Vec<String> {
         let mut texts = Vec::new();
         for entry in &self.entries {
             let is_recent = now.duration_since(entry.at).is_ok_and(|age| age < MISMATCH_WINDOW);
             let is_mismatch = match entry.described.rejection {
                 Some(Rejection::UnknownKey) => state == NodeState::Joining,
-                Some(Rejection::BadTag | Rejection::Unencrypted) => true,
+                Some(Rejection::BadTag) => true,
                 _ => false,
             };
             if is_recent && is_mismatch {
@@ -176,9 +176,6 @@ fn describe_rejection(ip: IpAddr, reason: Rejection) -> String {
     match reason {
         Rejection::UnknownKey | Rejection::BadTag => {
             format!("datagrams from {ip} failed authentication ({reason}): {WRONG_KEY_HINT}")
-        }
-        Rejection::Unencrypted => {
-            format!("datagrams from {ip} were dropped ({reason}): {UNENCRYPTED_HINT}")
         }
         Rejection::KeyChangeRefused => format!(
             "refused a key change from {ip}, which used an old cookie: if that is no member in an interrupted rotation, the cookie has leaked"

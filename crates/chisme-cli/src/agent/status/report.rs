@@ -51,7 +51,6 @@ impl AgentState {
             advertised: snapshot.local().addrs().collect(),
             keys: status.keys.iter().map(|key| KeyRow::of(key, &origins.of_key(&key.id))).collect(),
             cookie: origins.cookie.clone(),
-            encrypt: status.node.encryption.to_string(),
             health: Health::of(&self.cluster),
             not_ready: self.cluster.readiness().err().map(|why| why.to_string()),
             maintenance: desired.maintenance().map(str::to_owned),

@@ -9,7 +9,7 @@ use chisme_proto::KeyRole;
 use chisme_terminal::{escape_controls, out};
 
 use crate::api::members::describe_contacts;
-use crate::api::status::{KeyRow, SeedRow, StatusReport, UNENCRYPTED_HINT, WRONG_KEY_HINT};
+use crate::api::status::{KeyRow, SeedRow, StatusReport, WRONG_KEY_HINT};
 use crate::client::connection::Client;
 
 /// Runs `chisme status`.
@@ -45,7 +45,6 @@ fn text(report: &StatusReport, socket: &Path) -> String {
     lines.push(("socket", socket.display().to_string()));
     lines.push(("cluster", report.cluster.clone()));
     lines.push(("cookie", format!("from {}", report.cookie)));
-    lines.push(("encrypt", report.encrypt.clone()));
     for key in &report.keys {
         lines.push(("key", describe_key(key)));
     }
@@ -72,10 +71,8 @@ fn text(report: &StatusReport, socket: &Path) -> String {
     }
     for (reason, count) in &report.rejections {
         let mut text = format!("{count} datagrams: {reason}");
-        match reason.as_str() {
-            "unknown_key" | "bad_tag" => text += &format!(" ({WRONG_KEY_HINT})"),
-            "unencrypted" => text += &format!(" ({UNENCRYPTED_HINT})"),
-            _ => {}
+        if matches!(reason.as_str(), "unknown_key" | "bad_tag") {
+            text += &format!(" ({WRONG_KEY_HINT})");
         }
         lines.push(("rejected", text));
     }
@@ -138,13 +135,12 @@ fn counter(report: &StatusReport, name: &str) -> u64 {
 /// Formats a key's origin, its role, and when it last authenticated a datagram.
 fn describe_key(key: &KeyRow) -> String {
     let KeyRow { key: id, cookie, .. } = key;
-    let what = match (key.seals, key.encrypts) {
-        (true, true) => "sends (encrypted) and receives".to_owned(),
-        (true, false) => "sends (unencrypted) and receives".to_owned(),
-        (false, _) if key.role == KeyRole::Retired.as_str() => {
-            format!("receives only, until `chisme keys revoke {id}`")
-        }
-        (false, _) => format!("receives only ({})", key.role),
+    let what = if key.seals {
+        "sends and receives".to_owned()
+    } else if key.role == KeyRole::Retired.as_str() {
+        format!("receives only, until `chisme keys revoke {id}`")
+    } else {
+        format!("receives only ({})", key.role)
     };
     let used = match &key.last_used {
         Some(at) => format!("last received at {at}"),
@@ -175,14 +171,12 @@ mod tests {
             bound: vec![([0, 0, 0, 0], 4747).into()],
             advertised: Vec::new(),
             cookie: "--cookie".to_owned(),
-            encrypt: "true".to_owned(),
             keys: vec![
                 KeyRow {
                     key: "8157f998".to_owned(),
                     cookie: "--cookie".to_owned(),
                     role: "primary".to_owned(),
                     seals: true,
-                    encrypts: true,
                     last_used: None,
                 },
                 KeyRow {
@@ -190,7 +184,6 @@ mod tests {
                     cookie: "an earlier --cookie".to_owned(),
                     role: "retired".to_owned(),
                     seals: false,
-                    encrypts: false,
                     last_used: Some("2026-11-23T15:00:00.000Z".to_owned()),
                 },
             ],
@@ -233,7 +226,7 @@ mod tests {
             "12 datagrams: unknown_key (different cookie or cluster name?)",
             "malla.local: no such name [10.0.0.9:4747] (from the default)",
             "seed address 10.0.0.9:4747: port closed",
-            "8157f998 (--cookie) sends (encrypted) and receives; nothing received yet",
+            "8157f998 (--cookie) sends and receives; nothing received yet",
             "0a1b2c3d (an earlier --cookie) receives only, until `chisme keys revoke 0a1b2c3d`",
             "2 up (including this node, 0 suspected), 1 down, 0 left",
             "refused 10.0.0.7:4747: why (× 2)",

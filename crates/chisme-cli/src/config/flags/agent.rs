@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chisme::{Encryption, IpNet, NodeName};
+use chisme::{IpNet, NodeName};
 use chisme_proto::{ClusterName, VersionRange};
 use clap::{Arg, ArgAction, Args, ValueEnum};
 use tracing_subscriber::filter::Targets;
@@ -64,11 +64,6 @@ pub(crate) struct AgentArgs {
     /// key rotation (repeatable, at most 4). Its holders cannot change this agent's keys.
     #[arg(long, value_name = "FILE", value_delimiter = ',', help_heading = "Cookie")]
     pub(crate) accept_cookie_file: Vec<PathBuf>,
-    /// Encrypt datagrams in addition to authenticating them. With false or true, the agent accepts
-    /// both unencrypted and encrypted datagrams; with required, it drops unencrypted datagrams.
-    #[arg(long, value_name = "false|true|required", default_value_t, help_heading = "Cookie")]
-    #[arg(num_args = 0..=1, default_missing_value = "true", value_parser = values::encryption)]
-    pub(crate) encrypt: Encryption,
 
     // Network
     /// Address to listen on for cluster traffic, IP:PORT or [IPV6]:PORT, once per address family. A
@@ -245,8 +240,8 @@ pub(crate) struct AgentArgs {
 }
 
 /// The settings that a reload applies. Changing any other setting requires a restart.
-pub(crate) const RELOADABLE_SETTINGS: [&str; 6] =
-    ["cookie", "cookie_file", "accept_cookie_file", "encrypt", "connect", "tag"];
+pub(crate) const RELOADABLE_SETTINGS: [&str; 5] =
+    ["cookie", "cookie_file", "accept_cookie_file", "connect", "tag"];
 
 /// Returns the clap definition of each agent setting.
 pub(crate) fn settings() -> Vec<Arg> {
@@ -281,7 +276,7 @@ Configuration file (TOML):
 
 Signals:
   SIGTERM or Ctrl-C leaves the cluster gracefully; a second signal exits immediately.
-  SIGHUP reloads the cookies, and `encrypt`, the seeds, tags and services in the configuration file.
+  SIGHUP reloads the cookies, and the seeds, tags and services in the configuration file.
   `chisme reload` does the same, and reports the result.
   Cookie files are reloaded automatically when they change.
   The agent leaves when its terminal closes, unless it was started with `nohup` or `setsid`.

@@ -176,12 +176,6 @@ pub(crate) fn joined_tags(key: &str, value: &str) -> Option<String> {
     rest.contains('=').then(|| format!("{key} is one tag, with the value {value:?}"))
 }
 
-/// Parses `--encrypt`, which takes the key itself in Consul and Serf.
-pub(super) fn encryption(text: &str) -> Result<chisme::Encryption, String> {
-    text.parse()
-        .map_err(|_| "expected false, true or required; the key comes from the cookie".to_owned())
-}
-
 /// Collects `KEY=VALUE` pairs into a map, rejecting duplicate keys.
 pub(crate) fn unique(pairs: Vec<(String, String)>) -> Result<BTreeMap<String, String>, UsageError> {
     let mut map = BTreeMap::new();

@@ -39,7 +39,6 @@ fn name_alone_gives_defaults() {
     assert_eq!(settings.seeds, [SeedSetting::Default]);
     assert_eq!(settings.sources.origin("connect"), Origin::Default);
     assert!(settings.bind.is_empty() && settings.args.lifelines);
-    assert_eq!(settings.args.encrypt, chisme::Encryption::Off);
     assert_eq!(settings.args.down_after, Detector::DEFAULT_DOWN_AFTER);
 }
 
@@ -91,7 +90,6 @@ fn files_of_a_directory_add_up() {
 #[test]
 fn entry_that_is_set_twice_names_both_files() {
     for (one, other) in [
-        ("encrypt = true", "encrypt = true"),
         ("connect = 'a.x'", "seed = 'b.x'"),
         ("sname = 'n@a'", "name = 'n@b'"),
         ("sname = 'n@a'\ncookie = 'x'", "cookie_file = '/c'"),

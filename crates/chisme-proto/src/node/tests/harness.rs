@@ -7,9 +7,8 @@ use std::net::SocketAddr;
 use super::boundary_checks::Boundary;
 use super::network::setup::{START, addr, name, session};
 use super::network::{Datagram, Network};
-use crate::crypto::TAG_LEN;
 use crate::types::{Flags, Status};
-use crate::wire::envelope::{self, Header, Salt, Sequence};
+use crate::wire::envelope::{self, Header, Sequence};
 use crate::wire::tests::golden::ring;
 use crate::wire::{Body, Kind, Sender, Update, pad_to, parse_anonymous, write_updates};
 use crate::{DownCause, DownReason, Endpoints, Session};
@@ -22,8 +21,6 @@ pub(super) struct Forgery {
     pub(super) from: SocketAddr,
     pub(super) header: Header,
     pub(super) sender: Sender,
-    /// Encrypts the datagram, if set.
-    pub(super) salt: Option<Salt>,
     pub(super) padded_len: usize,
 }
 
@@ -38,17 +35,18 @@ impl Forgery {
         let mut datagram = envelope::start();
         datagram.extend_from_slice(sections);
         pad_to(self.padded_len, &mut datagram);
-        envelope::seal(ring().primary(), self.salt, &self.header, &mut datagram);
+        envelope::seal(ring().primary(), &self.header, &mut datagram);
         datagram
     }
 }
 
 impl Datagram {
-    /// Parses the body of an unencrypted datagram.
-    pub(super) fn body(&self) -> Body<'_> {
+    /// Decrypts and parses the body.
+    pub(super) fn body(&self) -> Body<'static> {
         let kind = Kind::decode(self.bytes[1]).expect("the kind is known");
-        let sections = &self.bytes[envelope::HEADER_LEN..self.bytes.len() - TAG_LEN];
-        parse_anonymous(kind, sections).expect("the body is valid")
+        let sections = envelope::open_datagram(&ring(), &self.bytes).expect("it is authentic");
+        // A body borrows from its sections.
+        parse_anonymous(kind, sections.leak()).expect("the body is valid")
     }
 }
 
@@ -91,7 +89,7 @@ impl Network {
         self.forgeries += 1;
         let is_for_anybody = matches!(kind, Kind::Hello | Kind::Redial);
         let header = Header {
-            version: 1,
+            version: 2,
             kind: kind as u8,
             sender: session(by),
             receiver: if is_for_anybody { Session::NONE } else { self.node(to).session() },
@@ -103,10 +101,9 @@ impl Network {
             incarnation: 0,
             flags: Flags::default(),
         };
-        let salt = (kind == Kind::Keys).then_some(Salt([0; 8]));
         let padded_len =
             if matches!(kind, Kind::Hello | Kind::Proof) { 448 } else { envelope::OVERHEAD };
-        Forgery { from: addr(by), header, sender, salt, padded_len }
+        Forgery { from: addr(by), header, sender, padded_len }
     }
 
     /// Forges an update from node `by` that tells node `to` the status of node `about`.

@@ -8,8 +8,8 @@ use crate::{Command, Contact, ContactResult, Event, MemberState, RequestId, Vers
 #[test]
 fn different_lowest_versions_are_refused() {
     let mut net = Network::checked();
-    net.start_with(1, |setup| setup.config.versions = VersionRange { min: 1, max: 2 });
-    net.start_with(2, |setup| setup.config.versions = VersionRange { min: 2, max: 3 });
+    net.start_with(1, |setup| setup.config.versions = VersionRange { min: 2, max: 3 });
+    net.start_with(2, |setup| setup.config.versions = VersionRange { min: 3, max: 4 });
     net.connect(2, 1);
     net.run_for(secs(6));
     assert!(matches!(net.results[..], [ContactResult::Refused(_)]), "{:?}", net.results);

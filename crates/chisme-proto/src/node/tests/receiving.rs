@@ -6,22 +6,19 @@ use super::harness::Forgery;
 use super::network::setup::{START, addr, millis, name, secs, session};
 use super::network::{Datagram, Network};
 use crate::types::Status;
-use crate::wire::envelope::Salt;
 use crate::wire::tests::golden::ring;
 use crate::wire::{
-    Body, Challenge, Hello, KeysBody, Kind, Nonce, Notice, Proof, Redial, Token, Update,
-    write_updates,
+    Body, Challenge, Hello, Kind, Nonce, Notice, Proof, Redial, Token, Update, write_updates,
 };
 use crate::{
-    Command, Cookie, Encryption, Endpoints, Input, KeyReport, MemberState, Rejection, RequestId,
-    Session, StretchedCookie, VersionRange,
+    Command, Cookie, Endpoints, Input, MemberState, Rejection, Session, StretchedCookie,
+    VersionRange,
 };
 
 /// The number of a node that is no member.
 const STRANGER: u8 = 9;
 
-const SALT: Option<Salt> = Some(Salt([0; 8]));
-const VERSIONS: VersionRange = VersionRange { min: 1, max: 1 };
+const VERSIONS: VersionRange = VersionRange { min: 2, max: 2 };
 
 /// What node 1 did with a datagram.
 struct Reaction {
@@ -85,7 +82,7 @@ fn header_rejection(net: &mut Network, kind: Kind, change: fn(&mut Forgery)) -> 
 #[test]
 fn each_header_field_is_checked_for_each_kind() {
     use Kind::{Hello, HelloAck, Proof, Redial, Refused, Welcome};
-    use Rejection::{NotForUs, Unencrypted, WrongVersion};
+    use Rejection::{NotForUs, WrongVersion};
     /// A defect, the reason for rejecting it, and the kinds that may have it.
     type Defect = (fn(&mut Forgery), Rejection, &'static [Kind]);
     const HANDSHAKE: &[Kind] = &[Hello, HelloAck, Proof, Welcome, Refused];
@@ -93,33 +90,26 @@ fn each_header_field_is_checked_for_each_kind() {
         (|forgery| forgery.header.receiver = session(STRANGER), NotForUs, &[]),
         (|forgery| forgery.header.receiver = Session::NONE, NotForUs, &[Hello, Redial]),
         (|forgery| forgery.header.sender = session(1), NotForUs, &[Hello, HelloAck, Redial]),
-        (|forgery| forgery.header.version = 0, WrongVersion, HANDSHAKE),
-        (|forgery| forgery.header.version = 2, WrongVersion, HANDSHAKE),
+        (|forgery| forgery.header.version = 1, WrongVersion, HANDSHAKE),
+        (|forgery| forgery.header.version = 3, WrongVersion, HANDSHAKE),
     ];
     let net = &mut pair();
     for kind in (0..=u8::MAX).filter_map(Kind::decode) {
-        net.command(1, Command::Encrypt(Encryption::On));
         assert_eq!(header_rejection(net, kind, |_| {}), None, "{kind:?}");
         for (number, (defect, reason, exempt)) in defects.into_iter().enumerate() {
             let expected = if exempt.contains(&kind) { None } else { Some(reason) };
             assert_eq!(header_rejection(net, kind, defect), expected, "{kind:?}, defect {number}");
         }
-        net.command(1, Command::Encrypt(Encryption::Required));
-        assert_eq!(header_rejection(net, kind, |forgery| forgery.salt = None), Some(Unencrypted));
-        assert_eq!(header_rejection(net, kind, |forgery| forgery.salt = SALT), None);
     }
 }
 
 #[test]
-fn short_handshakes_plain_keys_and_unusable_addresses_are_malformed() {
+fn short_handshakes_and_unusable_addresses_are_malformed() {
     let challenge = Challenge([0; 16]);
     let proof = Body::Proof(Proof { nonce: Nonce(7), challenge, versions: VERSIONS, to: addr(1) });
-    let report = KeyReport { keys: vec![ring().id()], saved: true };
-    let keys = Body::Keys(KeysBody::Report { request: RequestId(1), report });
-    let defects: [(_, fn(&mut Forgery)); 6] = [
+    let defects: [(_, fn(&mut Forgery)); 5] = [
         (hello(), |forgery| forgery.padded_len = 447),
         (proof, |forgery| forgery.padded_len = 447),
-        (keys, |forgery| forgery.salt = None),
         (echo(), |forgery| forgery.from.set_port(0)),
         (redial(), |forgery| forgery.from.set_port(0)),
         (echo(), |forgery| forgery.sender.endpoints.set(([224, 0, 0, 1], 4747).into())),
@@ -134,19 +124,18 @@ fn short_handshakes_plain_keys_and_unusable_addresses_are_malformed() {
 }
 
 #[test]
-fn unknown_kinds_unknown_sections_and_plain_datagrams_are_counted() {
+fn unknown_kinds_and_unknown_sections_are_counted() {
     let net = &mut Network::default();
     net.start(1);
     send(net, 2, &echo(), |forgery| forgery.header.kind = 200);
-    send(net, 2, &echo(), |forgery| forgery.salt = SALT);
     for _ in 0..2 {
         let forgery = net.forgery(2, 1, Kind::Echo);
         let mut sections = vec![200, 0, 0];
         echo().append_to(&forgery.sender, &mut sections);
         assert_eq!(deliver(net, forgery.from, &forgery.seal_sections(&sections)).sent.len(), 1);
     }
-    let counts = ["unknown_kinds", "unknown_sections", "unencrypted"].map(|name| net.counter(name));
-    assert_eq!(counts, [1, 2, 2]);
+    let counts = ["unknown_kinds", "unknown_sections"].map(|name| net.counter(name));
+    assert_eq!(counts, [1, 2]);
 }
 
 /// Anybody who has captured one of these datagrams can send it again from a victim's address.
@@ -185,9 +174,7 @@ fn revoked_key_gets_no_answer_that_a_valid_key_would_not_get() {
     let net = &mut with_revoked_key();
     assert!(send(net, STRANGER, &echo(), |_| {}).sent.is_empty());
     assert!(send(net, STRANGER, &hello(), |forgery| forgery.padded_len = 447).sent.is_empty());
-    net.command(1, Command::Encrypt(Encryption::Required));
-    assert!(send(net, STRANGER, &hello(), |_| {}).sent.is_empty());
-    assert_eq!(send(net, STRANGER, &hello(), |forgery| forgery.salt = SALT).sent.len(), 1);
+    assert_eq!(send(net, STRANGER, &hello(), |_| {}).sent.len(), 1);
 }
 
 /// Sends a datagram to an earlier process of node 1, and returns the addresses that node 1 redials.

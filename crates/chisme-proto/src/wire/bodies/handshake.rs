@@ -23,8 +23,7 @@ pub(crate) struct Challenge(pub(crate) [u8; 16]);
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Redial {
     pub(crate) nonce: Nonce,
-    /// The send time in Unix milliseconds, big endian, used to recognize possible replays. Its
-    /// fixed width makes a Redial at least as long as an encrypted RedialAck.
+    /// The send time in Unix milliseconds, big endian, used to recognize possible replays.
     pub(crate) sent_at: [u8; 8],
 }
 

@@ -4,7 +4,7 @@ use bincode::{BorrowDecode, Encode};
 
 use crate::{KeyId, KeyReport, RequestId, StretchedCookie};
 
-/// The body of a Keys datagram, which is always encrypted.
+/// The body of a Keys datagram.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum KeysBody {

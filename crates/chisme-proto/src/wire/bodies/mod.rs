@@ -57,7 +57,7 @@ numbered! {
         /// Opens a lifeline, a TCP connection that detects when a peer's process exits. Sent over
         /// that connection.
         Lifeline = 13 "lifeline",
-        /// Changes or reports a member's keys. This kind is always encrypted.
+        /// Changes or reports a member's keys.
         Keys = 14 "keys",
         /// Carries records and messages, and requests for them.
         Transfer = 15 "transfer",

@@ -2,37 +2,17 @@
 
 use bincode::{BorrowDecode, Encode};
 
-use crate::types::{Incarnation, ProbeToken, ShortId, numbered};
+use super::Body;
+use crate::types::{Incarnation, ProbeToken, ShortId, SwimMessage};
 
 /// The maximum size of a foca packet, chosen to fit the minimum MTU even when relayed.
 pub(crate) const MAX_SWIM_PACKET: usize = 360;
 
-numbered! {
-    /// The first byte of a foca packet, which is the body of a datagram of
-    /// [`Kind::Swim`](crate::Kind::Swim).
-    #[non_exhaustive]
-    pub enum SwimMessage {
-        /// Probes a member.
-        Ping = 0 "ping",
-        /// Answers a Ping.
-        Ack = 1 "ack",
-        /// Asks a relay to ping a member.
-        PingReq = 2 "ping_req",
-        /// Pings a member on behalf of another node.
-        IndirectPing = 3 "indirect_ping",
-        /// Answers an IndirectPing.
-        IndirectAck = 4 "indirect_ack",
-        /// Forwards an IndirectAck to the node that sent the PingReq.
-        ForwardedAck = 5 "forwarded_ack",
-        /// Spreads suspicions and refutations.
-        Gossip = 6 "gossip",
-    }
-}
-
-impl SwimMessage {
-    /// Returns the message that this byte of a datagram stands for, if any.
-    pub const fn decode(byte: u8) -> Option<Self> {
-        Self::from_u8(byte)
+impl Body<'_> {
+    /// Returns the SWIM message of a Swim body.
+    pub(crate) fn swim(&self) -> Option<SwimMessage> {
+        let Self::Swim(packet) = self else { return None };
+        SwimMessage::from_u8(*packet.first()?)
     }
 }
 

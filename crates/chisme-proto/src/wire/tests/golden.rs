@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 
 use crate::types::{Flags, MaxFreeze, NameHash};
-use crate::wire::envelope::{self, Header, Opened, Salt, Sequence};
+use crate::wire::envelope::{self, Header, Opened, Sequence};
 use crate::wire::{
     Body, Challenge, Echo, EchoReply, Hello, HelloAck, Introduction, KeyOrder, KeysBody, Kind,
     LastPublished, Leaving, LeavingAck, Nonce, Notice, Proof, ReceiverStatus, Redial, RefusalBody,
@@ -36,12 +36,12 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Formats a datagram: one line for the header, one for each section, and one for the tag.
-fn lines(datagram: &[u8]) -> String {
+/// Formats a datagram: one line for the header, one for each section as it is before encryption,
+/// and one for the tag.
+fn lines(datagram: &[u8], mut rest: &[u8]) -> String {
     let (front, tag) = datagram.split_at(datagram.len() - 16);
     let header = [(0, 1), (1, 2), (2, 6), (6, 14), (14, 22), (22, 30)];
     let mut lines = vec![header.map(|(from, to)| hex(&front[from..to])).join(" ")];
-    let mut rest = &front[30..];
     while let [kind, high, low, behind @ ..] = rest {
         let (payload, next) = behind.split_at(usize::from(u16::from_be_bytes([*high, *low])));
         let zeros = payload.len() > 32 && payload.iter().all(|&byte| byte == 0);
@@ -80,8 +80,12 @@ fn large_sender() -> Sender {
 }
 
 fn seal(sender: &Sender, receiver: Session, body: &Body<'_>) -> Vec<u8> {
+    seal_with(&ring(), sender, receiver, body)
+}
+
+fn seal_with(ring: &KeyRing, sender: &Sender, receiver: Session, body: &Body<'_>) -> Vec<u8> {
     let header = Header {
-        version: 1,
+        version: 2,
         kind: body.kind() as u8,
         sender: Session::from_u64(0x0102_0304_0506_0708),
         receiver,
@@ -92,7 +96,7 @@ fn seal(sender: &Sender, receiver: Session, body: &Body<'_>) -> Vec<u8> {
     if matches!(body.kind(), Kind::Hello | Kind::Proof) {
         pad_to(448, &mut datagram);
     }
-    envelope::seal(ring().primary(), None, &header, &mut datagram);
+    envelope::seal(ring.primary(), &header, &mut datagram);
     datagram
 }
 
@@ -104,14 +108,13 @@ fn check_body(name: &str, sender: &Sender, body: &Body<'_>) {
 pub(super) fn check_body_in(fixture: &str, name: &str, sender: &Sender, body: &Body<'_>) {
     let receiver = match body {
         Body::Hello(_) | Body::Redial(_) => Session::from_u64(0),
-        _ => Session::from_u64(0x1112_1314_1516_1718),
+        _ => RECEIVER,
     };
     let datagram = seal(sender, receiver, body);
-    check(fixture, name, &lines(&datagram));
-
     let mut plain = Vec::new();
     let opened = envelope::open(&ring(), &datagram, &mut plain).expect("authentic");
     let Opened { header, body: bytes, .. } = opened;
+    check(fixture, name, &lines(&datagram, bytes));
     let kind = Kind::from_u8(header.kind).expect("a kind");
     assert_eq!((kind, header.receiver), (body.kind(), receiver));
     if kind.is_anonymous() {
@@ -122,7 +125,8 @@ pub(super) fn check_body_in(fixture: &str, name: &str, sender: &Sender, body: &B
     assert_eq!(parsed.unknown_sections, 0);
 }
 
-const VERSIONS: VersionRange = VersionRange { min: 1, max: 1 };
+const VERSIONS: VersionRange = VersionRange { min: 2, max: 2 };
+const RECEIVER: Session = Session::from_u64(0x1112_1314_1516_1718);
 const NONCE: Nonce = Nonce(0x2122_2324_2526_2728);
 /// 2027-01-01 in Unix milliseconds.
 const SENT_AT: u64 = 1_798_761_600_000;
@@ -175,7 +179,7 @@ fn refused() {
     let body = RefusalBody {
         step: RefusedStep::Dial(NONCE),
         code: 3,
-        versions: VersionRange { min: 1, max: 2 },
+        versions: VersionRange { min: 2, max: 3 },
         holder: Some(addr("10.0.0.8:4747")),
     };
     check_body("refused", &sender(), &Body::Refused(body));
@@ -299,7 +303,8 @@ fn both_keys_derive_from_cluster_name_and_password_bytes() {
     let ring = KeyRing::new(&cookie, &ClusterName::parse("prod-eu").expect("valid"));
     let key = ring.primary();
     check(FIXTURE, "key of a named cluster", &format!("{:08x} {}", key.id.0, hex(&key.tag(b""))));
-    check(FIXTURE, "encrypted leaving in a named cluster", &hex(&encrypted_leaving(&ring)));
+    let leaving = seal_with(&ring, &sender(), RECEIVER, &Body::Leaving(Leaving::default()));
+    check(FIXTURE, "encrypted leaving in a named cluster", &hex(&leaving));
 }
 
 #[test]
@@ -319,23 +324,14 @@ fn keys() {
     check_body("keys: report", &sender(), &Body::Keys(KeysBody::Report { request, report }));
 }
 
+/// The Leaving needs one block of the key stream, and the Hello seven.
 #[test]
 fn encryption_is_stable() {
-    check(FIXTURE, "encrypted leaving", &hex(&encrypted_leaving(&ring())));
-}
-
-fn encrypted_leaving(ring: &KeyRing) -> Vec<u8> {
-    let header = Header {
-        version: 1,
-        kind: Kind::Leaving as u8,
-        sender: Session::from_u64(0x0102_0304_0506_0708),
-        receiver: Session::from_u64(0x1112_1314_1516_1718),
-        sequence: Sequence(0x0a0b),
-    };
-    let mut datagram = envelope::start();
-    Body::Leaving(Leaving::default()).append_to(&sender(), &mut datagram);
-    envelope::seal(ring.primary(), Some(Salt([7; 8])), &header, &mut datagram);
-    datagram
+    let leaving = seal(&sender(), RECEIVER, &Body::Leaving(Leaving::default()));
+    check(FIXTURE, "encrypted leaving", &hex(&leaving));
+    let to = addr("10.0.0.9:4747");
+    let hello = Hello { versions: VERSIONS, nonce: NONCE, to, wanted_name: None, sent_at: SENT_AT };
+    check(FIXTURE, "encrypted hello", &hex(&seal(&sender(), Session::NONE, &Body::Hello(hello))));
 }
 
 #[test]

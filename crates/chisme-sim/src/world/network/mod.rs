@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme_proto::Instant;
+use chisme_proto::{Instant, SwimMessage};
 
 use crate::conditions::{Burst, Latency, Link, QUEUE_BYTES, Setting, Tcp};
 use crate::{micros, millis};
@@ -44,6 +44,18 @@ pub struct Datagram {
     pub to: SocketAddr,
     /// The payload.
     pub bytes: Vec<u8>,
+    /// The SWIM message in the encrypted payload, if the sender has named one.
+    pub swim: Option<SwimMessage>,
+}
+
+impl Datagram {
+    /// Returns the name of the SWIM message inside, or else that of the datagram's kind.
+    pub fn kind(&self) -> &'static str {
+        match self.swim {
+            Some(message) => message.as_str(),
+            None => super::dissect::kind(&self.bytes),
+        }
+    }
 }
 
 /// The settings of the simulated network. The latency of each datagram is random, so datagrams can
