@@ -3,6 +3,7 @@
 //!
 //! The field names are stable. `http` serves these types, and `client` sends them.
 
+pub(crate) mod consul_fields;
 pub(crate) mod cookie_text;
 pub(crate) mod events;
 pub(crate) mod formats;

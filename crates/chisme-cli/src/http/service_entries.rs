@@ -80,8 +80,7 @@ impl Hash for Entry<'_> {
         service.weight().hash(state);
         service.metadata().hash(state);
         service.reason().hash(state);
-        agent_details(service).tagged_addresses.hash(state);
-        agent_details(service).enable_tag_override.hash(state);
+        agent_details(service).extension.hash(state);
     }
 }
 

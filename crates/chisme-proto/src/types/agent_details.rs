@@ -1,7 +1,7 @@
 //! The fields of a service that only an agent sets.
 
-use super::record_limits::{check_address, check_length, check_text};
-use super::{MAX_KEY_BYTES, MAX_REASON_BYTES, RecordError};
+use super::record_limits::check_length;
+use super::{MAX_REASON_BYTES, RecordError};
 
 /// What an agent publishes about a service, beyond what the library's users can set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -16,32 +16,13 @@ pub struct AgentDetails {
     /// Why the service has its status or is slow, such as `HTTP status 500`. At most
     /// [`MAX_REASON_BYTES`].
     pub reason: Option<Box<str>>,
-    /// Consul's `EnableTagOverride`. It has no effect, but Consul's clients read it back.
-    pub enable_tag_override: bool,
-    /// Consul's `TaggedAddresses`.
-    pub tagged_addresses: Box<[TaggedAddress]>,
-}
-
-/// A further address of a service, for Consul's clients. chisme itself does not use it.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct TaggedAddress {
-    /// What the address is for, such as `wan`.
-    pub tag: String,
-    /// An IP address or a host name. May be empty.
-    pub address: String,
-    /// The port, or 0.
-    pub port: u16,
+    /// Bytes that only agents decode, and that a node passes on unread. They count towards
+    /// [`MAX_RECORD_BYTES`](crate::MAX_RECORD_BYTES).
+    pub extension: Box<[u8]>,
 }
 
 impl AgentDetails {
     pub(super) fn check(&self) -> Result<(), RecordError> {
-        check_length("reason", self.reason.as_deref().unwrap_or_default(), MAX_REASON_BYTES)?;
-        for tagged in &self.tagged_addresses {
-            check_text("tag of an address", &tagged.tag, MAX_KEY_BYTES, char::is_control)?;
-            if !tagged.address.is_empty() {
-                check_address(&tagged.address)?;
-            }
-        }
-        Ok(())
+        check_length("reason", self.reason.as_deref().unwrap_or_default(), MAX_REASON_BYTES)
     }
 }

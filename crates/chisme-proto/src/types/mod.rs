@@ -23,7 +23,7 @@ mod swim_message;
 mod tags;
 mod time;
 
-pub use agent_details::{AgentDetails, TaggedAddress};
+pub use agent_details::AgentDetails;
 pub use change::Change;
 pub(crate) use digest::{
     BucketBits, BucketSet, Digest, Digests, Progress, SHORT_DIGESTS_LEN, ShortDigests,
@@ -49,7 +49,7 @@ pub use parse_error::ParseError;
 pub use record::{Record, RecordEdit};
 pub use record_limits::{
     MAX_KEY_BYTES, MAX_REASON_BYTES, MAX_RECORD_BYTES, MAX_SERVICE_NAME_BYTES,
-    MAX_SERVICE_VERSION_BYTES, RecordError,
+    MAX_SERVICE_VERSION_BYTES, RecordError, check_address,
 };
 pub(crate) use record_limits::{MAX_PUBLISHED_BYTES, check_service_name};
 pub use service::{

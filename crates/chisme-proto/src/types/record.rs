@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use super::record_limits::{check_keys, check_length};
 use super::{
     MAX_REASON_BYTES, MAX_SERVICE_NAME_BYTES, Participant, RecordError, Service, ServiceStatus,
-    Services, Subject, TaggedAddress, Tags,
+    Services, Subject, Tags,
 };
 
 /// An upper bound on the memory used per candidacy, in bytes. It excludes the unused part of a
@@ -105,7 +105,7 @@ impl Record {
             for text in [service.address(), service.reason()] {
                 bytes += allocated(text.map_or(0, str::len));
             }
-            bytes += tagged_addresses_memory(&service.agent.tagged_addresses);
+            bytes += allocated(service.agent.extension.len());
             bytes += allocated(service.tags.len() * size_of::<String>());
             for tag in &service.tags {
                 bytes += allocated(tag.len());
@@ -158,14 +158,6 @@ impl Record {
 
 fn tags_memory(tags: &Tags) -> usize {
     tags.allocations().into_iter().map(allocated).sum()
-}
-
-fn tagged_addresses_memory(addresses: &[TaggedAddress]) -> usize {
-    let mut bytes = allocated(size_of_val(addresses));
-    for tagged in addresses {
-        bytes += allocated(tagged.tag.len()) + allocated(tagged.address.len());
-    }
-    bytes
 }
 
 /// Returns the real size of a `len`-byte allocation under glibc's `malloc` on a 64-bit system.

@@ -145,7 +145,11 @@ pub(super) fn check_text(
     }
 }
 
-pub(super) fn check_address(address: &str) -> Result<(), RecordError> {
+/// Checks that `address` is an IP address or a host name.
+///
+/// # Errors
+/// [`RecordError::Address`] if it is neither.
+pub fn check_address(address: &str) -> Result<(), RecordError> {
     if is_address(address) {
         return Ok(());
     }

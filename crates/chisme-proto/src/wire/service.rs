@@ -6,15 +6,14 @@ use super::codec::de::BorrowDecoder;
 use super::codec::enc::Encoder;
 use super::codec::error::{DecodeError, EncodeError};
 use super::codec::{BorrowDecode, Encode, Extensible};
-use crate::{
-    AgentDetails, Location, NodeAddresses, Service, ServiceStatus, Services, TaggedAddress, Tags,
-};
+use crate::{AgentDetails, Location, NodeAddresses, Service, ServiceStatus, Services, Tags};
 
 /// The flags of a service. A reader ignores the other bits, which a later release may use.
 const OUTLIVES_NODE: u32 = 1;
 const IS_UNCHECKED: u32 = 2;
-const ENABLE_TAG_OVERRIDE: u32 = 4;
-const IS_SLOW: u32 = 8;
+const IS_SLOW: u32 = 4;
+const HAS_REASON: u32 = 8;
+const HAS_EXTENSION: u32 = 16;
 
 /// The variant of a location that is followed by an address. The lower ones are [`NodeAddresses`].
 const OWN_ADDRESS: u8 = 4;
@@ -113,15 +112,23 @@ impl Encode for AgentDetails {
         if self.is_unchecked {
             flags |= IS_UNCHECKED;
         }
-        if self.enable_tag_override {
-            flags |= ENABLE_TAG_OVERRIDE;
-        }
         if self.is_slow {
             flags |= IS_SLOW;
         }
+        if self.reason.is_some() {
+            flags |= HAS_REASON;
+        }
+        if !self.extension.is_empty() {
+            flags |= HAS_EXTENSION;
+        }
         flags.encode(encoder)?;
-        self.reason.as_deref().encode(encoder)?;
-        (&*self.tagged_addresses).encode(encoder)
+        if let Some(reason) = self.reason.as_deref() {
+            reason.encode(encoder)?;
+        }
+        if !self.extension.is_empty() {
+            (&*self.extension).encode(encoder)?;
+        }
+        Ok(())
     }
 }
 
@@ -130,34 +137,18 @@ impl<'de, C> BorrowDecode<'de, C> for AgentDetails {
         decoder: &mut D,
     ) -> Result<Self, DecodeError> {
         let flags = u32::borrow_decode(decoder)?;
-        let reason = Option::<String>::borrow_decode(decoder)?;
-        let tagged_addresses = Vec::borrow_decode(decoder)?;
-        Ok(Self {
+        let mut details = Self {
             outlives_node: flags & OUTLIVES_NODE != 0,
             is_unchecked: flags & IS_UNCHECKED != 0,
             is_slow: flags & IS_SLOW != 0,
-            enable_tag_override: flags & ENABLE_TAG_OVERRIDE != 0,
-            reason: reason.map(String::into_boxed_str),
-            tagged_addresses: tagged_addresses.into(),
-        })
-    }
-}
-
-impl Encode for TaggedAddress {
-    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        self.tag.encode(encoder)?;
-        self.address.encode(encoder)?;
-        self.port.encode(encoder)
-    }
-}
-
-impl<'de, C> BorrowDecode<'de, C> for TaggedAddress {
-    fn borrow_decode<D: BorrowDecoder<'de, Context = C>>(
-        decoder: &mut D,
-    ) -> Result<Self, DecodeError> {
-        let tag = String::borrow_decode(decoder)?;
-        let address = String::borrow_decode(decoder)?;
-        let port = u16::borrow_decode(decoder)?;
-        Ok(Self { tag, address, port })
+            ..Self::default()
+        };
+        if flags & HAS_REASON != 0 {
+            details.reason = Some(String::borrow_decode(decoder)?.into());
+        }
+        if flags & HAS_EXTENSION != 0 {
+            details.extension = Vec::<u8>::borrow_decode(decoder)?.into();
+        }
+        Ok(details)
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chisme::Service;
-use chisme_proto::{Location, NodeAddresses, TaggedAddress, agent_details_mut, with_location};
+use chisme_proto::{Location, NodeAddresses, with_location};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
@@ -16,6 +16,7 @@ use serde_json::{Map, Value, json};
 use super::check_status::CheckStatus;
 use crate::agent::desired::change::{NewCheck, Scope};
 use crate::agent::desired::check::{self, CheckKind};
+use crate::api::consul_fields::ConsulFields;
 use crate::api::formats::duration;
 use crate::api::health_check::{CheckPlan, CheckTarget};
 use crate::api::http_request::{Body, Headers, HttpMethod};
@@ -211,9 +212,7 @@ impl ServiceDefinition {
             // As in Consul, a service without an address uses only one address of its node.
             service = with_location(service, Location::Node(NodeAddresses::First));
         }
-        let details = agent_details_mut(&mut service);
-        details.tagged_addresses = tagged_addresses(self.tagged_addresses)?;
-        details.enable_tag_override = self.enable_tag_override;
+        consul_fields(self.enable_tag_override, self.tagged_addresses)?.write_to(&mut service);
 
         // Some clients send a blank `Check` if none is configured.
         let check = self.check.filter(|check| !check.is_blank());
@@ -239,13 +238,17 @@ impl ServiceDefinition {
     }
 }
 
-fn tagged_addresses(addresses: BTreeMap<String, Value>) -> Result<Box<[TaggedAddress]>, String> {
-    let mut tagged = Vec::new();
+fn consul_fields(
+    enable_tag_override: bool,
+    addresses: BTreeMap<String, Value>,
+) -> Result<ConsulFields, String> {
+    let mut fields = ConsulFields { enable_tag_override, tagged_addresses: BTreeMap::new() };
     for (tag, value) in addresses {
         let AddressDefinition { address, port } = parse(value)?;
-        tagged.push(TaggedAddress { tag, address, port });
+        fields.tagged_addresses.insert(tag, (address, port));
     }
-    Ok(tagged.into())
+    fields.check()?;
+    Ok(fields)
 }
 
 impl CheckDefinition {

@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 
 use chisme::internal::{MemberExt, SnapshotExt};
 use chisme::{Instance, Member, MemberState, NodeName, Service, ServiceStatus, Snapshot};
-use chisme_proto::agent_details;
 use chisme_proto::selection::{Presence, Reason};
 use serde::Serialize;
 
@@ -21,6 +20,7 @@ use crate::agent::consul::check_status::CheckStatus;
 use crate::agent::desired::change::Scope;
 use crate::agent::desired::check::Check;
 use crate::agent::desired::state::DesiredState;
+use crate::api::consul_fields::ConsulFields;
 use crate::api::service_tags::tags;
 use crate::dns::host_name;
 use crate::http::access::Reader;
@@ -235,11 +235,10 @@ impl ServiceRow {
             Some(ip) => ip.to_string(),
             None => instance.host_name().unwrap_or_default().to_owned(),
         };
-        let details = agent_details(service);
+        let fields = ConsulFields::of(service);
         let mut tagged_addresses = BTreeMap::new();
-        for tagged in &details.tagged_addresses {
-            let row = AddressRow { address: tagged.address.clone(), port: tagged.port };
-            tagged_addresses.insert(tagged.tag.clone(), row);
+        for (tag, (address, port)) in fields.tagged_addresses {
+            tagged_addresses.insert(tag, AddressRow { address, port });
         }
         Self {
             id: service.id().to_owned(),
@@ -248,7 +247,7 @@ impl ServiceRow {
             meta: metadata(service),
             address,
             tagged_addresses,
-            enable_tag_override: details.enable_tag_override,
+            enable_tag_override: fields.enable_tag_override,
             port: service.port(),
             weights: Weights { passing: service.weight(), warning: service.weight() },
         }

@@ -10,7 +10,7 @@ use crate::wire::{
 };
 use crate::{
     AgentDetails, Location, MAX_MESSAGE_BYTES, MAX_NAME_LEN, NodeAddresses, Record, Service,
-    ServiceStatus, Session, TaggedAddress,
+    ServiceStatus, Session,
 };
 
 const FIXTURE: &str = include_str!("golden_transfer.txt");
@@ -56,14 +56,13 @@ fn record_content() {
 
 #[test]
 fn record_of_an_agent() {
-    let wan = TaggedAddress { tag: "wan".to_owned(), address: "a.example".to_owned(), port: 443 };
     let mut lines = Vec::new();
     for agent in [
         AgentDetails { outlives_node: true, ..AgentDetails::default() },
         AgentDetails { is_unchecked: true, ..AgentDetails::default() },
-        AgentDetails { enable_tag_override: true, ..AgentDetails::default() },
+        AgentDetails { is_slow: true, ..AgentDetails::default() },
         AgentDetails { reason: Some("HTTP status 500".into()), ..AgentDetails::default() },
-        AgentDetails { tagged_addresses: [wan].into(), ..AgentDetails::default() },
+        AgentDetails { extension: [1, 2, 3].into(), ..AgentDetails::default() },
     ] {
         lines.push(round_trip(Record::default().with_service(Service { agent, ..web() })));
     }
@@ -96,9 +95,9 @@ fn later_release_can_add_a_field_and_a_flag_to_a_service() {
     let record = Record::default().with_service(web()).with_service(web().with_id("web-2"));
     let mut bytes = record_to_bytes(&record, None);
     // The first service's length follows the counts of tags and services. The service ends with its
-    // flags, an absent reason and no tagged addresses.
+    // flags.
     let end = 3 + usize::from(bytes[2]);
-    bytes[end - 3] |= 0x40;
+    bytes[end - 1] |= 0x40;
     bytes.splice(end..end, [7, 7]);
     bytes[2] += 2;
     assert_eq!(read_record(&bytes), Ok(record));
