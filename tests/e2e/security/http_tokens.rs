@@ -1,4 +1,4 @@
-//! Write access over `--http` requires a token or, without a token file, a loopback connection.
+//! Writes and subscriptions over `--http` require a token or, without a token file, loopback.
 
 use std::fs;
 use std::io::Write;
@@ -79,6 +79,20 @@ fn check_output_is_hidden_from_a_web_page_that_rebinds_its_name() {
     page.write_all(b"GET /v1/agent/checks HTTP/1.0\r\nHost: evil.test\r\n\r\n").expect("send");
     let response = std::io::read_to_string(page).expect("a response");
     assert!(response.contains("disk") && !response.contains("secret"), "{response}");
+}
+
+#[test]
+fn subscription_over_loopback_needs_no_write_access_and_refuses_a_rebound_name() {
+    let loopback = Loopback::new();
+    let addr = loopback.http(1);
+    let spec = Spec::named("n1").no_seeds().bind(&loopback.at(1));
+    let _agent = spec.args(&["--http", &format!("0.0.0.0:{}", addr.port())]).start_ready();
+    for (host, status) in [("localhost", " 200 "), ("evil.test", " 403 ")] {
+        let mut client = TcpStream::connect(addr).expect("connect");
+        write!(client, "HEAD /v1/messages/news HTTP/1.0\r\nHost: {host}\r\n\r\n").expect("send");
+        let response = std::io::read_to_string(client).expect("a response");
+        assert!(response.lines().next().is_some_and(|line| line.contains(status)), "{response}");
+    }
 }
 
 #[test]
@@ -199,7 +213,7 @@ mod linux {
 
     #[test]
     #[ignore = "needs root, ip, nft and curl"]
-    fn write_without_a_token_file_needs_loopback_at_both_ends() {
+    fn write_or_subscription_without_a_token_file_needs_loopback_at_both_ends() {
         let net = Net::build(2);
         let (host, other) = (net.host(1), net.host(2));
         let http = ["--http", "[::]:4780", "--http-write", "true"];
@@ -214,14 +228,19 @@ mod linux {
             (host, own_ip.as_str(), "127.0.0.1", "403"),
             (other, other_ip.as_str(), own_ip.as_str(), "403"),
         ] {
-            let mut curl = client.command("curl");
-            curl.args(["-s", "-o", "/dev/null", "-w", "%{http_code}", "--noproxy", "*"]);
-            curl.args(["--interface", source, "-H", "X-Consul-Token: from-the-days-of-consul"]);
-            curl.args(["-X", "PUT", "-d", "{}", &format!("http://{target}:4780/v1/tags")]);
-            assert_eq!(Run::of(&mut curl).expect_success(), status, "{source} to {target}");
+            for (method, path) in
+                [(&["-X", "PUT", "-d", "{}"][..], "tags"), (&["--head"], "messages/news")]
+            {
+                let mut curl = client.command("curl");
+                curl.args(["-s", "-o", "/dev/null", "-w", "%{http_code}", "--noproxy", "*"]);
+                curl.args(["--interface", source, "-H", "X-Consul-Token: from-the-days-of-consul"]);
+                curl.args(method).arg(format!("http://{target}:4780/v1/{path}"));
+                let answer = Run::of(&mut curl).expect_success();
+                assert_eq!(answer, status, "{path}: {source} to {target}");
+            }
         }
         let shown = agent.run(&["status"]).expect_success();
-        let refusal = format!("refused PUT /v1/tags from {other_ip}: without a token");
+        let refusal = format!("from {other_ip}: without a token");
         assert!(shown.contains(&refusal) && shown.contains("checks no tokens"), "{shown}");
     }
 }

@@ -1,7 +1,8 @@
 //! Access control for the HTTP API: decides which requests `--http` clients may send.
 //!
-//! Reads are unauthenticated, like DNS. A write needs `--http-write true` and a valid token.
-//! Without a token file, it needs a connection between two loopback addresses instead.
+//! Reads are unauthenticated, like DNS. A write or a message subscription needs a valid token, or
+//! without a token file, a connection between two loopback addresses. A write also needs
+//! `--http-write true`.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -28,8 +29,8 @@ use crate::config::tokens::Tokens;
 /// because a TCP connection can outlive its client.
 const SOCKET_ONLY_PATHS: [&str; 4] = ["/v1/keys", "/v1/reload", "/v1/block", "/v1/leaders/"];
 
-/// The path prefix for message subscriptions. Unlike other read requests, subscriptions are subject
-/// to the token check, because messages may be confidential.
+/// The path prefix for message subscriptions. Unlike other read requests, subscriptions are
+/// restricted, because messages may be confidential.
 const MESSAGES_PATH: &str = "/v1/messages/";
 
 /// The path prefixes of the responses that depend on the [`Reader`].
@@ -88,7 +89,7 @@ enum Denied {
     #[error("write requests from web pages (with an Origin header) are not allowed")]
     WebPage,
     #[error(
-        "without a token, writes are only accepted between two loopback addresses: connect to 127.0.0.1, or start the agent with --http-token-file"
+        "without a token, writes and subscriptions are only accepted between two loopback addresses: connect to 127.0.0.1, or start the agent with --http-token-file"
     )]
     NotLoopback,
     #[error(
@@ -128,8 +129,12 @@ pub(super) async fn authorize(
         Operation::Write if request.headers().contains_key(header::ORIGIN) => Err(Denied::WebPage),
         Operation::Write | Operation::Subscribe => match &agent.token_file {
             Some(file) => check_token(file, &credentials).await,
-            None if operation == Operation::Subscribe || connection.is_loopback() => Ok(()),
-            None => Err(Denied::NotLoopback),
+            None if !connection.is_loopback() => Err(Denied::NotLoopback),
+            // A web page that rebinds its name to a loopback address sends no `Origin` with a GET.
+            None if operation == Operation::Subscribe && !is_allowed_host(request.headers()) => {
+                Err(Denied::ForeignHost)
+            }
+            None => Ok(()),
         },
     };
     if let Err(denied) = verdict {

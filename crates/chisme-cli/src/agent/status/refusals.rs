@@ -34,8 +34,8 @@ const MAX_TEXT_CHARS: usize = 240;
 pub(crate) enum Reason {
     /// The request is a write, and `--http-write true` is not set.
     ReadOnly,
-    /// The request is a write from or to a non-loopback address, and `--http-token-file` is not
-    /// set.
+    /// The request is a write or a subscription from or to a non-loopback address, and
+    /// `--http-token-file` is not set.
     NotLoopback,
     /// The token is missing or wrong.
     Token,

@@ -183,6 +183,7 @@ pub(crate) struct AgentArgs {
     pub(crate) http_write: bool,
     /// File with one token per line, of at least 16 characters. Writes and message subscriptions on
     /// --http then need one of these tokens, from any address. Changes to the file apply at once.
+    /// [default: none, so they need a connection between two loopback addresses]
     #[arg(long, value_name = "FILE", help_heading = "HTTP")]
     pub(crate) http_token_file: Option<PathBuf>,
 

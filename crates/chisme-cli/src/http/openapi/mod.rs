@@ -25,7 +25,7 @@ use crate::api::status::Problem;
             The agent serves this API on its Unix socket and on the `--http` address. On the `--http` address, only GET requests \
             are allowed unless the agent runs with `--http-write true`. With `--http-token-file`, writes and \
             message subscriptions need a token in `X-Consul-Token`, `Authorization: Bearer` or `?token=`. Without that file, \
-            writes are only accepted between two loopback addresses. Later versions may add paths and fields, but do not change \
+            they are only accepted between two loopback addresses. Later versions may add paths and fields, but do not change \
             existing ones: ignore unknown fields.\n\n\
             The agent also serves more of the Consul API: see the Consul migration guide.",
     ),
