@@ -2,13 +2,14 @@
 //! with status 0, unless it has other work to finish. A failed write to stderr is ignored.
 //!
 //! Lines often quote text from other hosts, which could manipulate the terminal. So the functions
-//! that write a line escape it, and their callers need not.
+//! that write a line escape it, and their callers need not. The others escape what JSON has left
+//! raw.
 
 use std::io::{self, Write};
 
 use anyhow::Context;
 
-use crate::escape::escape_controls;
+use crate::escape::{escape_controls, escape_output};
 
 /// Writes to stdout. Exits with status 0 if the reader has closed the pipe.
 ///
@@ -32,6 +33,7 @@ pub fn out_if_read(text: &str) -> anyhow::Result<()> {
 
 /// Writes to stdout. Returns false if the reader has closed the pipe.
 fn write_stdout(text: &str) -> anyhow::Result<bool> {
+    let text = escape_output(text);
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),

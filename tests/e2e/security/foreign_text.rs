@@ -60,6 +60,19 @@ fn wait_escapes_a_reason() {
 }
 
 #[test]
+fn json_escapes_c1_and_bidirectional_characters() {
+    const NOTE: &str = "a\u{9b}2J\u{202e}\u{200f}\u{7f}\u{f1}";
+    const ESCAPED: &str = "a\\u009b2J\\u202e\\u200f\\u007f\u{f1}";
+    let loopback = Loopback::new();
+    let (agent, _) = agent(&loopback, 1, &[]);
+    agent.run(&["tags", "set", &format!("note={NOTE}")]).expect_success();
+    assert!(agent.run(&["members", "--json"]).expect_success().contains(ESCAPED));
+    let tags = agent.run(&["tags", "--json"]).expect_success();
+    assert!(tags.contains(ESCAPED), "{tags}");
+    assert_eq!(serde_json::from_str(&tags).ok(), Some(json!({ "note": NOTE })));
+}
+
+#[test]
 fn lock_on_the_runtime_directory_does_not_stop_the_agent() {
     let loopback = Loopback::new();
     let dir = temp_dir();

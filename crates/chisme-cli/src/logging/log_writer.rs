@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
+use chisme_terminal::escape_output;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
@@ -83,7 +84,9 @@ fn write_all(sink: impl Write, mut waiting: Receiver<Message>) {
     let mut sink = BufWriter::with_capacity(MAX_WRITE_BYTES, Blocking(sink));
     while let Some(message) = waiting.blocking_recv() {
         match message {
-            Message::Line(line) => _ = sink.write_all(&line),
+            Message::Line(line) => {
+                _ = sink.write_all(escape_output(&String::from_utf8_lossy(&line)).as_bytes());
+            }
             Message::Flush(done) => {
                 _ = sink.flush();
                 _ = done.try_send(());
@@ -261,5 +264,12 @@ mod tests {
             lines.flush(Duration::from_secs(10));
         }
         assert_eq!(lines.dropped(), 0);
+    }
+
+    #[test]
+    fn bidirectional_and_c1_characters_are_escaped_and_colours_are_kept() {
+        let (reader, writer) = io::pipe().expect("a pipe");
+        LogWriter::to("test", writer).expect("a thread").send("\x1b[1m\u{9b}\u{202e}\n".into());
+        assert_eq!(io::read_to_string(reader).expect("text"), "\x1b[1m\\u009b\\u202e\n");
     }
 }
