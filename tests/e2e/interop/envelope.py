@@ -51,11 +51,11 @@ def hkdf(secret: bytes, info: str) -> bytes:
 
 class Keys:
     def __init__(self, cookie: str, cluster: str) -> None:
-        stripped = cookie.strip("\ufeff \t\r\n")
-        if re.fullmatch("[0-9a-fA-F]{64}", stripped):
-            secret = bytes.fromhex(stripped)
+        cookie = cookie.removeprefix("\ufeff").rstrip()
+        if re.fullmatch("[0-9a-fA-F]{64}", cookie.lstrip()):
+            secret = bytes.fromhex(cookie.lstrip())
         else:
-            secret = hashlib.pbkdf2_hmac("sha512", cookie.rstrip().encode(), b"chisme cookie v1", 42_000, 32)
+            secret = hashlib.pbkdf2_hmac("sha512", cookie.encode(), b"chisme cookie v1", 42_000, 32)
         derived = hkdf(secret, "chisme authentication key v2 " + cluster)
         self.authentication, self.id = derived[:32], derived[32:36]
         self.encryption = hkdf(secret, "chisme encryption key v2 " + cluster)[:32]

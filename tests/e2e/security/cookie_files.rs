@@ -32,7 +32,7 @@ fn has_problem(agent: &Agent, text: &str) -> bool {
 fn placeholder_never_replaces_a_generated_cookie() {
     let cluster = RotatingAgents::start();
     let first = &cluster.agents[0];
-    for placeholder in ["null", "<no value>", &"0d".repeat(16)] {
+    for placeholder in ["null", "changeme", &"0d".repeat(16)] {
         write(&cluster.file(1), placeholder);
         until("the agent reports the problem", || has_problem(first, "not 64 hexadecimal digits"));
         // Also send SIGHUP, as a templating tool would after rewriting the file.

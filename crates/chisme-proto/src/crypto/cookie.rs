@@ -10,7 +10,10 @@ use secrecy::{ExposeSecret, SecretBox};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
+use super::cookie_mistakes;
 use crate::ParseError;
+
+const MAX_COOKIE_BYTES: usize = 1024;
 
 /// The PBKDF2 iteration count for HMAC-SHA-512.
 ///
@@ -26,20 +29,25 @@ pub struct Cookie(SecretBox<[u8]>);
 impl Cookie {
     /// Creates a cookie of 1 to 1,024 bytes.
     ///
-    /// Trailing whitespace is ignored, because files and environment variables often end with some.
-    /// Leading whitespace is significant, unless the rest is a random key of 64 hexadecimal digits.
+    /// A byte-order mark and trailing whitespace are ignored, because files and environment
+    /// variables often have them. Leading whitespace is significant, unless the rest is a random
+    /// key of 64 hexadecimal digits.
     ///
     /// # Errors
-    /// [`ParseError`] if it is empty or too long.
+    /// [`ParseError`] if the text is empty or too long, or was evidently not meant as the secret: a
+    /// placeholder such as `${SECRET}`, the path of a file, or a cookie with quotes or a comment.
+    /// The error names the cause, and does not quote the text.
     pub fn new(text: &str) -> Result<Self, ParseError> {
-        let text = text.trim_end();
-        match text.len() {
-            0 => Err(ParseError(
-                "the cookie is empty; generate a strong one with `chisme cookie`".to_owned(),
-            )),
-            1..=1024 => Ok(Self(SecretBox::from(text.as_bytes().to_vec()))),
-            n => Err(ParseError(format!("the cookie has {n} bytes; at most 1024 are allowed"))),
+        let text = text.trim_prefix('\u{feff}').trim_end();
+        if text.len() > MAX_COOKIE_BYTES {
+            let problem =
+                format!("the cookie is too long: at most {MAX_COOKIE_BYTES} bytes are allowed");
+            return Err(ParseError(problem));
         }
+        if let Some(mistake) = cookie_mistakes::find(text) {
+            return Err(ParseError(format!("the cookie {mistake}")));
+        }
+        Ok(Self(SecretBox::from(text.as_bytes().to_vec())))
     }
 
     /// Returns a cookie of 32 random bytes, which needs no stretching: for tests, and for clusters
@@ -83,9 +91,7 @@ impl Cookie {
 
     /// Decodes the cookie as a raw key, or returns `None` if it is not 64 hexadecimal digits.
     fn as_random_key(&self) -> Option<Zeroizing<[u8; 32]>> {
-        // Strip any byte-order mark and whitespace added by an editor or secret store.
-        let text = self.0.expose_secret();
-        let digits = text.trim_prefix("\u{feff}".as_bytes()).trim_ascii();
+        let digits = self.0.expose_secret().trim_ascii();
         if digits.len() != 64 {
             return None;
         }

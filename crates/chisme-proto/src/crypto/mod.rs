@@ -2,6 +2,7 @@
 //! datagrams.
 
 mod cookie;
+mod cookie_mistakes;
 mod derived_key;
 mod keyring;
 

@@ -14,8 +14,8 @@ use crate::api::cookie_text::CookieText;
 use crate::process::home_dir::tilde;
 
 /// The maximum size of a cookie file in bytes, which is enough for the longest valid cookie plus a
-/// line ending.
-const MAX_COOKIE_FILE_BYTES: u64 = 1024 + 2;
+/// byte-order mark and a line ending.
+const MAX_COOKIE_FILE_BYTES: u64 = 3 + 1024 + 2;
 
 /// A cookie and its origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,10 +92,6 @@ pub(super) fn read_text(what: &str, source: impl Read) -> Result<CookieText, Usa
         std::io::ErrorKind::InvalidData => UsageError::new(format!("{what} is not text (UTF-8)")),
         _ => UsageError::new(format!("{what}: {}", io_message(&error))),
     })?;
-    // Strip the byte-order mark that some editors add. `Cookie::new` trims trailing whitespace.
-    if text.0.starts_with('\u{feff}') {
-        text.0.drain(..'\u{feff}'.len_utf8());
-    }
     Ok(text)
 }
 

@@ -21,8 +21,8 @@ impl CookieSources {
     /// Loads the cookie from the first available source. Files are re-read on every call.
     ///
     /// # Errors
-    /// Fails if there is no cookie, or if the first one found is empty, too long or readable by
-    /// others. There is no fallback to later sources.
+    /// Fails if there is no cookie, or if the first one found is invalid or readable by others.
+    /// There is no fallback to later sources.
     pub(crate) fn find(&self) -> Result<LoadedCookie, UsageError> {
         if let Some((origin, text)) = &self.text {
             return from_text(&text.0, origin);
@@ -83,35 +83,13 @@ impl CookieSources {
 }
 
 fn from_text(text: &str, origin: &str) -> Result<LoadedCookie, UsageError> {
-    if text.trim().is_empty() {
-        return Err(UsageError::new(format!(
-            "{origin}: the cookie is empty: `chisme cookie --print` prints a new one, which all nodes must share"
-        )));
-    }
-    if names_a_file(text.trim()) {
+    // The library refuses what looks like a path, but cannot know that `cookie.txt` is one.
+    if Path::new(text.trim()).is_file() {
         return Err(UsageError::new(format!(
             "{origin} is the path of a file, which strangers can guess: to read the cookie from that file, use --cookie-file or CHISME_COOKIE_FILE"
         )));
     }
-    if (text.starts_with("$(") && text.ends_with(')'))
-        || (text.starts_with("${") && text.ends_with('}'))
-    {
-        return Err(UsageError::new(format!(
-            "{origin} is a shell expression that was not expanded, which strangers can guess: set it to the output of `chisme cookie --print`"
-        )));
-    }
     checked(text, origin.to_owned())
-}
-
-fn names_a_file(text: &str) -> bool {
-    let path = Path::new(text);
-    if path.is_file() || text.starts_with("~/") || text.starts_with("./") {
-        return true;
-    }
-    // The file may be a secret that is not mounted. A Base64 cookie can start with a slash too, but
-    // hardly with the name of a top-level directory.
-    let top_level: PathBuf = path.components().take(2).collect();
-    path.is_absolute() && top_level.is_dir()
 }
 
 fn default_files() -> Vec<PathBuf> {

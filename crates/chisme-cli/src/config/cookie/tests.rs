@@ -5,7 +5,7 @@ use chisme::Cookie;
 use chisme_terminal::UsageError;
 
 use super::generate::{generate, weakness};
-use super::read::{LoadedCookie, read_text};
+use super::read::LoadedCookie;
 use super::sources::CookieSources;
 use crate::api::cookie_text::CookieText;
 
@@ -14,12 +14,6 @@ fn cookie_file(dir: &Path, content: &str, mode: u32) -> PathBuf {
     std::fs::write(&path, content).expect("written");
     std::fs::set_permissions(&path, PermissionsExt::from_mode(mode)).expect("set permissions");
     path
-}
-
-#[test]
-fn byte_order_mark_is_stripped() {
-    let text = read_text("cookie", "\u{feff}of a bakery\n".as_bytes());
-    assert!(text.is_ok_and(|text| text.0 == "of a bakery\n"));
 }
 
 fn find_in(path: PathBuf) -> Result<LoadedCookie, UsageError> {
@@ -58,6 +52,19 @@ fn empty_cookie_is_rejected() {
     let text = Some(("CHISME_COOKIE".to_owned(), CookieText(String::new())));
     let error = CookieSources { text, file: None }.find().expect_err("empty").to_string();
     assert!(error.starts_with("CHISME_COOKIE: the cookie is empty"), "{error}");
+}
+
+#[test]
+fn placeholder_or_comment_in_a_file_is_rejected() {
+    let dir = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
+    for (content, cause) in
+        [("${SECRET}\n", "not expanded"), ("# prod\nhunter2\n", "several lines")]
+    {
+        let error =
+            find_in(cookie_file(dir.path(), content, 0o600)).expect_err(content).to_string();
+        assert!(error.starts_with("cookie file /") && error.contains(cause), "{error}");
+        assert!(!error.contains("SECRET") && !error.contains("hunter2"), "{error}");
+    }
 }
 
 #[test]
