@@ -27,16 +27,18 @@ fn agent_at_home(home: &Path) -> Spec {
 }
 
 #[test]
-fn erlang_cookie_is_named_and_gets_a_warning() {
+fn erlang_cookie_is_used_only_if_named_and_gets_a_warning() {
     let home = temp_dir();
-    write_private(&home.path().join(".erlang.cookie"), ERLANG);
-    let warning = format!("(cookie file ~/.erlang.cookie) {WARNING}");
+    let file = home.path().join(".erlang.cookie");
+    write_private(&file, ERLANG);
+    agent_at_home(home.path()).run().expect_refused(&["no cookie: run `chisme cookie`"]);
 
-    let checked = at_home(home.path(), &["check", "--sname", "n1"]);
-    assert!(checked.stdout.contains("cookie file ~/.erlang.cookie"), "{checked}");
+    let file = file.to_str().expect("valid UTF-8");
+    let warning = format!(".erlang.cookie) {WARNING}");
+    let checked = at_home(home.path(), &["check", "--sname", "n1", "--cookie-file", file]);
     assert!(checked.succeeded() && checked.stderr.contains(&warning), "{checked}");
-    let agent = agent_at_home(home.path()).start_ready();
-    agent.expect_log(&["using the cookie from cookie file ~/.erlang.cookie", &warning]);
+    let agent = agent_at_home(home.path()).args(&["--cookie-file", file]).start_ready();
+    agent.expect_log(&[&warning]);
     assert!(!format!("{checked}{}", agent.log()).contains(ERLANG));
 }
 

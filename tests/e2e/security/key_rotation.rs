@@ -163,21 +163,23 @@ fn one_command_changes_the_cookie_of_all_agents() {
 #[test]
 fn default_cookie_file_gets_the_new_cookie() {
     let (loopback, home) = (Loopback::new(), temp_dir());
-    let start = |host: u8| {
+    let start = |host: u8, flags: &[&str]| {
         let name = format!("n{host}@chisme.test");
         let spec = Spec::plain(&name).args(&["--name", &name]).no_seeds().bind(&loopback.at(host));
+        let spec = spec.args(flags);
         spec.env("HOME", home.path().to_str().expect("valid UTF-8")).start_ready()
     };
     let old = "0d".repeat(32);
     let erlang = home.path().join(".erlang.cookie");
     write(&erlang, &old);
-    let refused = start(1).run(&["keys", "rotate"]);
+    let named = ["--cookie-file", erlang.to_str().expect("valid UTF-8")];
+    let refused = start(1, &named).run(&["keys", "rotate"]);
     assert!(refused.stderr.contains("keys rotate --cookie-file new-cookie"), "{refused}");
     assert_eq!(fs::read_to_string(&erlang).expect("read the file"), old);
 
     let file = home.path().join(".chisme.cookie");
     write(&file, &old);
-    start(2).run(&["keys", "rotate"]).expect_success();
+    start(2, &[]).run(&["keys", "rotate"]).expect_success();
     assert_ne!(fs::read_to_string(&file).expect("read the file"), old);
 }
 

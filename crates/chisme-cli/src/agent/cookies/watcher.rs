@@ -91,8 +91,7 @@ impl CookieWatcher {
         CookieEvent::FilesChanged
     }
 
-    /// Returns whether the cookie files have changed since the last read. The paths are recomputed
-    /// each time, because without `--cookie-file` they depend on which default file exists.
+    /// Returns whether the cookie files have changed since the last read.
     fn have_files_changed(&self, settings: &Settings) -> bool {
         FileVersions::of(&settings.cookie_files()) != self.versions
     }

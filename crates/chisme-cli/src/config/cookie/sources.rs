@@ -1,4 +1,4 @@
-//! Chooses where the cookie comes from: a flag, a named file or a default file.
+//! Chooses where the cookie comes from: a flag, a named file or the default file.
 
 use std::path::{Path, PathBuf};
 
@@ -33,17 +33,15 @@ impl CookieSources {
                 .map_err(|problem| UsageError::new(format!("{problem} (set by {origin})")))?;
             return checked(&text.0, what);
         }
-        for path in default_files() {
-            if path.symlink_metadata().is_ok() {
-                let what = format!("cookie file {}", tilde(&path));
-                return checked(&read_file(&what, &path)?.0, what);
-            }
-        }
-        if home().is_none() {
+        let Some(path) = default_file() else {
             return Err(UsageError::new(format!(
                 "no cookie: {}, so run `chisme cookie --output FILE` and pass that file with --cookie-file, or set CHISME_COOKIE",
                 no_home()
             )));
+        };
+        if path.symlink_metadata().is_ok() {
+            let what = format!("cookie file {}", tilde(&path));
+            return checked(&read_file(&what, &path)?.0, what);
         }
         Err(UsageError::new(
             "no cookie: run `chisme cookie` to create ~/.chisme.cookie and copy it to every node, \
@@ -55,11 +53,11 @@ impl CookieSources {
 impl CookieSources {
     /// Returns the cookie file in use, if this process may replace it with a rotated cookie.
     pub(crate) fn writable_file(&self) -> Option<PathBuf> {
-        if self.file.is_none() && !default_files().first()?.exists() {
-            // Don't overwrite the fallback ~/.erlang.cookie, which other programs also use.
+        let path = self.used_file()?;
+        if path.ends_with(".erlang.cookie") {
+            // A new cookie there would lock out the user's Erlang nodes.
             return None;
         }
-        let path = self.used_file()?;
         rustix::fs::access(path.parent()?, rustix::fs::Access::WRITE_OK).ok()?;
         Some(path)
     }
@@ -77,7 +75,7 @@ impl CookieSources {
         }
         match &self.file {
             Some((_, path)) => Some(path.clone()),
-            None => default_files().into_iter().find(|path| path.exists()),
+            None => default_file(),
         }
     }
 }
@@ -92,7 +90,6 @@ fn from_text(text: &str, origin: &str) -> Result<LoadedCookie, UsageError> {
     checked(text, origin.to_owned())
 }
 
-fn default_files() -> Vec<PathBuf> {
-    let Some(home) = home() else { return Vec::new() };
-    vec![home.join(".chisme.cookie"), home.join(".erlang.cookie")]
+fn default_file() -> Option<PathBuf> {
+    Some(home()?.join(".chisme.cookie"))
 }

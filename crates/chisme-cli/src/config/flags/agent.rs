@@ -57,7 +57,7 @@ pub(crate) struct AgentArgs {
     )]
     pub(crate) cookie: Option<CookieText>,
     /// File that contains the cookie, readable only by its owner (recommended). [default:
-    /// ~/.chisme.cookie, else ~/.erlang.cookie]
+    /// ~/.chisme.cookie]
     #[arg(long, value_name = "FILE", help_heading = "Cookie")]
     pub(crate) cookie_file: Option<PathBuf>,
     /// File with an additional cookie that is accepted but not used for sending, for zero-downtime
