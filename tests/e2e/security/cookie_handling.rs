@@ -105,7 +105,7 @@ fn child_processes_do_not_inherit_the_cookie() {
     }
 }
 
-/// This test needs `prlimit`.
+/// These tests need `prlimit`, `/proc` or mount namespaces.
 #[cfg(target_os = "linux")]
 mod linux {
     use std::os::unix::process::ExitStatusExt as _;
@@ -113,7 +113,44 @@ mod linux {
 
     use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
 
-    use crate::harness::{Spec, temp_dir};
+    use crate::harness::cli::CHISME;
+    use crate::harness::run::clean;
+    use crate::harness::{Run, Spec, temp_dir, write_private};
+
+    /// Runs an agent as `nobody` until its stdin ends, in a mount namespace that `prepare` has
+    /// changed. `$1` is a folder of root's, with the files `cookie` and `agent.toml`.
+    fn run_as_nobody(prepare: &str, setting: &str) -> Run {
+        let dir = temp_dir();
+        write_private(&dir.path().join("cookie"), &"c0".repeat(32));
+        write_private(&dir.path().join("agent.toml"), &format!("cookie = '{}'", "c0".repeat(32)));
+        let script = format!(
+            "cd $1; cp $2 chisme; chmod 755 .; chmod 644 cookie agent.toml
+            mkdir run; mount -t tmpfs -o uid=65534,mode=700 none run; {prepare}
+            exec setpriv --reuid 65534 --regid 65534 --clear-groups ./chisme agent --sname n1 \
+            --connect none --bind 127.0.0.1:0 --runtime-dir $1/run --exit-on-stdin-close {setting} <&-"
+        );
+        let mut shell = Command::new("unshare");
+        Run::of(
+            clean(&mut shell).args(["-m", "sh", "-ec", &script, "sh"]).arg(dir.path()).arg(CHISME),
+        )
+    }
+
+    #[test]
+    #[ignore = "needs root"]
+    fn cookie_that_everybody_can_read_is_refused_unless_it_is_a_mounted_secret() {
+        for setting in ["--cookie-file $1/cookie", "--config $1/agent.toml"] {
+            run_as_nobody("", setting).expect_refused(&["(mode 0644)", "chown 65534", "chmod 600"]);
+            let for_group = "chgrp 65534 cookie agent.toml; chmod 640 cookie agent.toml";
+            let run = run_as_nobody(for_group, setting);
+            assert!(run.succeeded() && !run.stderr.contains("readable"), "{run}");
+            let mounted = "mount -o bind,ro cookie cookie; mount -o bind,ro agent.toml agent.toml";
+            let run = run_as_nobody(mounted, setting);
+            assert!(run.succeeded() && run.stderr.contains("readable by every user"), "{run}");
+        }
+        // This is what `ProtectSystem=strict` in the systemd unit does.
+        run_as_nobody("mount -o remount,bind,ro /", "--cookie-file /etc/passwd")
+            .expect_refused(&["readable by others"]);
+    }
 
     /// A core dump would contain the cookie.
     #[test]

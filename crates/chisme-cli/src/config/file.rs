@@ -12,7 +12,7 @@ use serde::Deserialize;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::cookie::read::check_private;
+use super::cookie::permissions::check_private;
 use super::flags;
 use super::flags::values::listed_pair;
 use crate::api::services::ServiceSpec;
@@ -33,6 +33,8 @@ pub(crate) struct ConfigFile {
     pub(crate) services: Vec<(String, ServiceSpec)>,
     /// Whether the file ends with a newline. Used to detect truncation on reload.
     pub(super) ends_line: bool,
+    /// A warning, if the file has a cookie and everybody can read it.
+    pub(super) exposure: Option<String>,
 }
 
 /// The `[tags]` and `[[service]]` tables, which have no corresponding flags.
@@ -53,7 +55,7 @@ impl ConfigFile {
             .map_err(|problem| UsageError::new(format!("config file {shown}, {problem}")))?;
         file.path = path.to_owned();
         if file.settings.contains_key("cookie") {
-            check_private(
+            file.exposure = check_private(
                 &format!("config file {shown}, which contains a cookie,"),
                 path,
                 &metadata,
@@ -104,7 +106,8 @@ impl ConfigFile {
             let service = service(entry.into_inner());
             services.push(service.map_err(|problem| format!("line {line}: {problem}"))?);
         }
-        Ok(Self { path: PathBuf::new(), settings, tags, services, ends_line: text.ends_with('\n') })
+        let ends_line = text.ends_with('\n');
+        Ok(Self { path: PathBuf::new(), settings, tags, services, ends_line, exposure: None })
     }
 }
 

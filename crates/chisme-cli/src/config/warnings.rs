@@ -24,6 +24,7 @@ pub(crate) fn warnings(settings: &Settings) -> Vec<String> {
     let mut warnings = settings.sources.config.problems();
     for file in &settings.sources.config.files {
         warnings.extend(misplaced(file, settings));
+        warnings.extend(file.exposure.clone());
     }
     warnings.extend(without_effect(settings));
     warnings.extend(unknown_variables());

@@ -8,7 +8,6 @@ use chisme::Cookie;
 use chisme_proto::MAX_ACCEPTED_KEYS;
 use chisme_terminal::UsageError;
 
-use crate::config::cookie::generate::weakness;
 use crate::config::cookie::read::LoadedCookie;
 
 /// The minimum length of a tool-generated cookie. Erlang's cookies are 20 bytes long, and `consul
@@ -113,13 +112,14 @@ impl CookieState {
         self.pending.iter().chain(&self.accepted)
     }
 
-    /// Logs where each cookie came from and warns about weak cookies.
+    /// Logs where each cookie came from and its warnings.
     pub(crate) fn log_origins(&self) {
         tracing::info!("using the cookie from {}", self.primary.origin);
         for found in &self.accepted {
             tracing::info!("also accepting the cookie from {}", found.origin);
         }
-        for warning in [&self.primary].into_iter().chain(&self.accepted).filter_map(weakness) {
+        let all = [&self.primary].into_iter().chain(&self.accepted);
+        for warning in all.flat_map(LoadedCookie::warnings) {
             tracing::warn!("{warning}");
         }
     }
@@ -199,7 +199,7 @@ mod tests {
             _ => return Err(UsageError::new("no such file")),
         };
         let cookie = Cookie::new(&text).expect("a cookie");
-        Ok(LoadedCookie { cookie, origin: "a file".to_owned() })
+        Ok(LoadedCookie { cookie, origin: "a file".to_owned(), exposure: None })
     }
 
     fn cookie(number: u8) -> LoadedCookie {

@@ -12,7 +12,6 @@ use super::file_versions::{FileVersions, until_written};
 use super::origins::Origins;
 use super::state::{CookieState, NodeKey, Reading};
 use crate::agent::AgentState;
-use crate::config::cookie::generate::weakness;
 use crate::config::cookie::read::from_file;
 use crate::config::settings::Settings;
 
@@ -216,7 +215,7 @@ impl CookieWatcher {
         tracing::info!(
             "the cookie file has changed: key {key} is accepted, and becomes the primary key once all members accept it"
         );
-        if let Some(warning) = weakness(new) {
+        for warning in new.warnings() {
             tracing::warn!("{warning}");
         }
     }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use chisme_terminal::UsageError;
 use parking_lot::Mutex;
 
-use super::generate::weakness;
 use super::read::{LoadedCookie, from_file};
 use super::save::CookieFile;
 use super::sources::CookieSources;
@@ -34,10 +33,10 @@ impl Cookies {
         Ok(Self { primary, accepted, file: Arc::new(Mutex::new(file)) })
     }
 
-    /// Returns a warning for each weak cookie. The cookies in `accepted` are checked too, because
-    /// any of them allows a node to join.
+    /// Returns the cookies' warnings. The cookies in `accepted` are checked too, because any of
+    /// them allows a node to join.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let all = [&self.primary].into_iter().chain(&self.accepted);
-        all.filter_map(weakness).collect()
+        all.flat_map(LoadedCookie::warnings).collect()
     }
 }

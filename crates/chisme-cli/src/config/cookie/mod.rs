@@ -2,6 +2,7 @@
 
 pub(crate) mod generate;
 pub(crate) mod in_use;
+pub(super) mod permissions;
 pub(crate) mod read;
 pub(crate) mod save;
 pub(super) mod sources;

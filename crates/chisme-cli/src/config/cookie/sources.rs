@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use chisme_terminal::UsageError;
 
-use super::read::{LoadedCookie, checked, name_of, read_file};
+use super::read::{LoadedCookie, checked, from_file, read_file};
 use crate::api::cookie_text::CookieText;
 use crate::process::home_dir::{home, no_home, tilde};
 
@@ -28,10 +28,8 @@ impl CookieSources {
             return from_text(&text.0, origin);
         }
         if let Some((origin, path)) = &self.file {
-            let what = name_of(path);
-            let text = read_file(&what, path)
-                .map_err(|problem| UsageError::new(format!("{problem} (set by {origin})")))?;
-            return checked(&text.0, what);
+            return from_file(path)
+                .map_err(|problem| UsageError::new(format!("{problem} (set by {origin})")));
         }
         let Some(path) = default_file() else {
             return Err(UsageError::new(format!(
@@ -40,8 +38,7 @@ impl CookieSources {
             )));
         };
         if path.symlink_metadata().is_ok() {
-            let what = format!("cookie file {}", tilde(&path));
-            return checked(&read_file(&what, &path)?.0, what);
+            return read_file(&format!("cookie file {}", tilde(&path)), &path);
         }
         Err(UsageError::new(
             "no cookie: run `chisme cookie` to create ~/.chisme.cookie and copy it to every node, \
@@ -87,7 +84,7 @@ fn from_text(text: &str, origin: &str) -> Result<LoadedCookie, UsageError> {
             "{origin} is the path of a file, which strangers can guess: to read the cookie from that file, use --cookie-file or CHISME_COOKIE_FILE"
         )));
     }
-    checked(text, origin.to_owned())
+    checked(text, origin)
 }
 
 fn default_file() -> Option<PathBuf> {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use chisme::Cookie;
 use chisme_terminal::UsageError;
 
-use super::generate::{generate, weakness};
+use super::generate::generate;
 use super::read::LoadedCookie;
 use super::sources::CookieSources;
 use crate::api::cookie_text::CookieText;
@@ -84,7 +84,7 @@ fn generated_cookie_file_is_private_and_not_overwritten() {
     let text = std::fs::read_to_string(&path).expect("readable");
     assert!(text.len() == 65 && text.trim_end().chars().all(|c| c.is_ascii_hexdigit()));
     let found = find_in(path.clone()).expect("valid");
-    assert!(weakness(&found).is_none());
+    assert!(found.warnings().is_empty());
     let error = generate(Some(path.clone())).expect_err("exists").to_string();
     assert!(error.contains("not overwritten"), "{error}");
     assert_eq!(std::fs::read_to_string(&path).expect("readable"), text);
@@ -96,6 +96,6 @@ fn generated_cookie_file_is_private_and_not_overwritten() {
 fn short_cookie_gives_warning() {
     let dir = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
     let found = find_in(cookie_file(dir.path(), "malla_secret", 0o600)).expect("accepted");
-    let warning = weakness(&found).expect("weak");
+    let warning = found.warnings().concat();
     assert!(warning.contains("chisme cookie") && !warning.contains("malla"), "{warning}");
 }

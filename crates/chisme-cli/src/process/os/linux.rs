@@ -3,12 +3,14 @@
 use std::collections::VecDeque;
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use rustix::process::{
     DumpableBehavior, Pid, PidfdFlags, Signal, getpid, kill_process, kill_process_group,
     pidfd_open, set_child_subreaper, set_dumpable_behavior, set_parent_process_death_signal,
@@ -161,6 +163,15 @@ pub(crate) fn own_executable() -> io::Result<PathBuf> {
 /// from reading this process's memory.
 pub(crate) fn disable_core_dumps() {
     set_dumpable_behavior(DumpableBehavior::NotDumpable).expect("Linux accepts this value");
+}
+
+/// Returns a number that identifies the mount on which a file lies. Before Linux 5.8, bind mounts
+/// of one file system have the same number.
+pub(crate) fn mount_of(path: &Path) -> Option<u64> {
+    match statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID) {
+        Ok(file) if file.stx_mask & StatxFlags::MNT_ID.bits() != 0 => Some(file.stx_mnt_id),
+        _ => Some(path.metadata().ok()?.dev()),
+    }
 }
 
 /// Limits the unsent bytes that the kernel buffers for each connection of a listener.

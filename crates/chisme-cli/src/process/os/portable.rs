@@ -1,6 +1,7 @@
 //! POSIX-only process control, for macOS. Polling replaces the notifications that Linux provides.
 
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -136,6 +137,11 @@ pub(crate) fn ignores_hangup() -> bool {
 /// Returns a path for re-executing this program. After an upgrade, it points to the new version.
 pub(crate) fn own_executable() -> io::Result<PathBuf> {
     std::env::current_exe()
+}
+
+/// Returns a number that identifies the file system on which a file lies.
+pub(crate) fn mount_of(path: &Path) -> Option<u64> {
+    Some(path.metadata().ok()?.dev())
 }
 
 /// Prevents core dumps, which would contain the cookie.

@@ -54,7 +54,7 @@ pub(crate) async fn revoke_others(
     keep: &Path,
     without_missing: bool,
 ) -> anyhow::Result<ExitCode> {
-    let (kept, _) = new_from(keep)?;
+    let kept = new_from(keep)?;
     let cluster = ClusterName::parse(&client.status().await?.cluster)?;
     let key = KeyRing::new(&StretchedCookie::stretch(&kept.cookie), &cluster).id().to_string();
     let mut roster = Roster::read(client, without_missing).await?;

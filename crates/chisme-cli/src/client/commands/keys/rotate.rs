@@ -23,7 +23,6 @@ use crate::api::cookie_text::CookieText;
 use crate::api::keys::{KeyStep, MemberKeysRow};
 use crate::api::status::KeyRow;
 use crate::client::connection::{Client, MAX_WAIT_TIMEOUT, usage_error};
-use crate::config::cookie::generate::weakness;
 use crate::config::cookie::read::new_from;
 
 /// The advice shown when members are missing after the cluster has switched to the new key.
@@ -105,11 +104,11 @@ fn interrupted_switch<'a>(own_keys: &'a [KeyRow], members: &[MemberKeysRow]) -> 
 /// Reads the new cookie and warns if it is weak. Members only receive a derived key, so they
 /// cannot check the cookie's strength themselves.
 fn read_cookie(file: &Path) -> Result<CookieText, UsageError> {
-    let (found, text) = new_from(file)?;
-    if let Some(warning) = weakness(&found) {
+    let found = new_from(file)?;
+    for warning in found.warnings() {
         complain(&format!("warning: {warning}"));
     }
-    Ok(text)
+    Ok(CookieText(String::from_utf8_lossy(found.cookie.expose_secret()).into_owned()))
 }
 
 impl Rotation {
