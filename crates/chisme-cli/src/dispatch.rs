@@ -32,7 +32,7 @@ use crate::process::supervisor::{self, Program};
 
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
-    let argv: Vec<OsString> = std::env::args_os().collect();
+    let mut argv: Vec<OsString> = std::env::args_os().collect();
     let matches = match flags::parse(&argv) {
         Ok(matches) => matches,
         Err(error) if flags::wrong_key(&error).is_some() => {
@@ -42,6 +42,12 @@ pub fn main() -> ExitCode {
     };
     let Cli { target, command } =
         Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    if matches!(command, Command::Agent(_) | Command::Check(_)) {
+        argv = match flags::hide_cookie(argv) {
+            Ok(argv) => argv,
+            Err(error) => return exit_code(Err(error)),
+        };
+    }
     if matches!(command, Command::Agent(_))
         && let Some(status) = pid1::run_as_init()
     {

@@ -108,6 +108,7 @@ fn child_processes_do_not_inherit_the_cookie() {
 /// These tests need `prlimit`, `/proc` or mount namespaces.
 #[cfg(target_os = "linux")]
 mod linux {
+    use std::fs;
     use std::os::unix::process::ExitStatusExt as _;
     use std::process::Command;
 
@@ -115,6 +116,7 @@ mod linux {
 
     use crate::harness::cli::CHISME;
     use crate::harness::run::clean;
+    use crate::harness::wait::until_some;
     use crate::harness::{Run, Spec, temp_dir, write_private};
 
     /// Runs an agent as `nobody` until its stdin ends, in a mount namespace that `prepare` has
@@ -150,6 +152,25 @@ mod linux {
         // This is what `ProtectSystem=strict` in the systemd unit does.
         run_as_nobody("mount -o remount,bind,ro /", "--cookie-file /etc/passwd")
             .expect_refused(&["readable by others"]);
+    }
+
+    #[test]
+    fn cookie_flag_is_neither_in_ps_nor_inherited() {
+        let dir = temp_dir();
+        let seen = dir.path().join("seen");
+        let seed = format!("exec:env >{0}.new && mv {0}.new {0}", seen.display());
+        for flag in [&["--cookie", "-hunter2"][..], &["--cookie=-hunter2"]] {
+            let spec = Spec::plain("n1@chisme.test").args(flag).args(&["--name", "n1@chisme.test"]);
+            let agent = spec.seeds(&[&seed]).bind("127.0.0.1:0").start_ready();
+            let shown = fs::read_to_string(format!("/proc/{}/cmdline", agent.pid().as_raw_pid()));
+            let shown = shown.expect("the agent keeps its process id");
+            assert!(shown.contains("--name") && !shown.contains("hunter2"), "{shown}");
+            let inherited =
+                until_some("the seed command has run", || fs::read_to_string(&seen).ok());
+            assert!(!inherited.contains("hunter2"), "{inherited}");
+            agent.run(&["reload"]).expect_success();
+            assert_eq!(agent.status()["cookie"], "--cookie");
+        }
     }
 
     /// A core dump would contain the cookie.

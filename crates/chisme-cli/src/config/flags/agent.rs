@@ -46,8 +46,8 @@ pub(crate) struct AgentArgs {
     pub(crate) tag: Vec<(String, String)>,
 
     // Cookie
-    /// The cookie (the cluster's shared secret) as text. Other users can see it in `ps`, so prefer
-    /// --cookie-file.
+    /// The cookie (the cluster's shared secret) as text. The agent takes it off its command line
+    /// as it starts.
     #[arg(
         long,
         value_name = "TEXT",

@@ -2,10 +2,11 @@
 //! their own modules.
 //!
 //! `agent` defines the agent's settings, `parser` parses a command line, `values` parses
-//! individual values, and `hints` suggests fixes.
+//! individual values, `hints` suggests fixes, and `hidden_cookie` keeps `--cookie` out of `ps`.
 
 mod agent;
 mod commands;
+mod hidden_cookie;
 mod hints;
 mod keys;
 mod parser;
@@ -19,6 +20,7 @@ pub(crate) use self::agent::{AgentArgs, EventFormat, RELOADABLE_SETTINGS, settin
 pub(crate) use self::commands::{
     Cli, Command, MaintenanceCommand, MembersArgs, SubscribeArgs, TagsCommand, Target,
 };
+pub(crate) use self::hidden_cookie::hide_cookie;
 pub(crate) use self::hints::similar_setting;
 pub(crate) use self::keys::KeysCommand;
 pub(crate) use self::parser::{

@@ -9,6 +9,7 @@ use clap::{Arg, ArgMatches, CommandFactory};
 
 use super::agent::settings;
 use super::commands::Cli;
+use super::hidden_cookie;
 use super::hints::with_hint;
 
 /// The commands after which `list` is optional.
@@ -115,7 +116,7 @@ pub(crate) fn wrong_key(error: &clap::Error) -> Option<String> {
 
 /// The environment variables of secret settings, which are those marked with `hide_env_values`.
 static SECRET_VARIABLES: LazyLock<Vec<String>> = LazyLock::new(|| {
-    let mut variables = Vec::new();
+    let mut variables = vec![hidden_cookie::VARIABLE.to_owned()];
     for setting in settings() {
         if setting.is_hide_env_values_set() {
             variables.push(variable(setting.get_id().as_str()));
