@@ -2,7 +2,7 @@
 //! used for traffic amplification.
 
 use chisme_proto::{ContactResult, Event, Rejection, Warning};
-use chisme_sim::{Setup, SimCluster, few_seeds, keys, secs, seeds};
+use chisme_sim::{Setup, SimCluster, few_seeds, keys, secs};
 
 use crate::fixtures::with_stranger;
 
