@@ -151,7 +151,10 @@ fn revocation_fails_if_an_attacker_rotated_the_key_first() {
     until("the agent reports the revocation", || has_problem(first, "revoked the new cookie"));
     first.signal(Signal::HUP);
     first.expect_log(&["reload failed"]);
-    thief.run(&["keys", "rotate"]).expect_success();
+    write(&stolen, &"ef".repeat(32));
+    thief
+        .run(&["keys", "rotate", "--cookie-file", stolen.to_str().expect("valid UTF-8")])
+        .expect_success();
     // The files must still hold the operator's cookie so that a restart locks the attacker out.
     for host in [1, 2] {
         assert_eq!(fs::read_to_string(cluster.file(host)).expect("read the file"), operators);

@@ -332,11 +332,8 @@ fn error_about_a_new_cookie_does_not_quote_it() {
     assert!(!agent.log().contains("hunter2"));
 }
 
-#[test]
-#[ignore = "slow: waits for real timeouts"]
-fn agent_that_cannot_save_a_cookie_is_named() {
-    let rotating = RotatingAgents::start();
-    let cookie = "e3".repeat(32);
+/// Starts a fourth member, which has its cookie from the environment.
+fn start_without_cookie_file(rotating: &RotatingAgents) -> Agent {
     let extra = Spec::plain("n4@chisme.test")
         .cookie(&"0d".repeat(32))
         .args(&["--name", "n4@chisme.test"])
@@ -344,8 +341,53 @@ fn agent_that_cannot_save_a_cookie_is_named() {
         .seeds(&[&rotating.loopback.at(1)])
         .start_ready();
     until("the agent has joined", || extra.view().len() == 3);
-    let refused = extra.run(&["keys", "rotate"]);
-    assert!(refused.status == Some(1) && refused.stderr.contains("--cookie-file"), "{refused}");
+    extra
+}
+
+#[test]
+fn generated_cookie_is_refused_if_a_member_cannot_save_it() {
+    let rotating = RotatingAgents::start();
+    let extra = start_without_cookie_file(&rotating);
+    for agent in [&rotating.agents[0], &extra] {
+        let refused = agent.run(&["keys", "rotate"]);
+        let is_explained = refused.stderr.contains("restart: n4@chisme.test (run `chisme cookie");
+        assert!(refused.status == Some(1) && is_explained, "{refused}");
+    }
+    for agent in rotating.agents.iter().chain([&extra]) {
+        assert_eq!(agent.status()["keys"].as_array().map(Vec::len), Some(1));
+    }
+}
+
+#[test]
+fn rotation_stops_if_a_member_that_cannot_save_joins_meanwhile() {
+    let rotating = RotatingAgents::start();
+    start_without_cookie_file(&rotating).leave();
+    let first = &rotating.agents[0];
+    first.expect_view(&["n2@chisme.test", "n3@chisme.test"]);
+    let dir = first.dir().to_owned();
+    let rotation = thread::spawn(move || chisme(&dir, &["keys", "rotate"]));
+    until("the rotation waits for n4", || first.status()["keys"][1]["role"] == "next");
+    let _extra = start_without_cookie_file(&rotating);
+    let failed = rotation.join().expect("the command has run");
+    assert!(failed.stderr.contains("stays in use: these members cannot save"), "{failed}");
+    assert_eq!(fs::read_to_string(rotating.file(1)).expect("read the file"), "0d".repeat(32));
+}
+
+#[test]
+#[ignore = "slow: waits for real timeouts"]
+fn rotation_fails_if_a_member_fails_to_save_a_generated_cookie() {
+    let rotating = RotatingAgents::start();
+    fs::remove_dir_all(rotating.file(3).parent().expect("a folder")).expect("remove the directory");
+    let failed = rotating.agents[0].run(&["keys", "rotate"]);
+    assert!(failed.status == Some(1) && failed.stderr.contains("restart: n3@"), "{failed}");
+}
+
+#[test]
+#[ignore = "slow: waits for real timeouts"]
+fn agent_that_cannot_save_a_cookie_is_named() {
+    let rotating = RotatingAgents::start();
+    let cookie = "e3".repeat(32);
+    let extra = start_without_cookie_file(&rotating);
 
     let new = rotating.dir.path().join("new");
     let new = new.to_str().expect("valid UTF-8");

@@ -7,6 +7,7 @@ use chisme_terminal::UsageError;
 use super::read::{LoadedCookie, checked, from_file, read_file};
 use crate::api::cookie_text::CookieText;
 use crate::process::home_dir::{home, no_home, tilde};
+use crate::process::os::mount_of;
 
 /// The configured cookie sources, in order of precedence.
 #[derive(Clone, Debug, Default)]
@@ -55,8 +56,10 @@ impl CookieSources {
             // A new cookie there would lock out the user's Erlang nodes.
             return None;
         }
-        rustix::fs::access(path.parent()?, rustix::fs::Access::WRITE_OK).ok()?;
-        Some(path)
+        let folder = path.parent()?;
+        rustix::fs::access(folder, rustix::fs::Access::WRITE_OK).ok()?;
+        // A file that is mounted by itself, as Docker does it, cannot be renamed over.
+        (mount_of(&path) == mount_of(folder)).then_some(path)
     }
 
     /// Returns the canonical path of the cookie file in use, if any.

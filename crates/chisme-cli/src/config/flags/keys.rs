@@ -14,13 +14,13 @@ pub(crate) enum KeysCommand {
     ///
     /// Each step waits for confirmation from every member, including members that are down or left
     /// within the last minute. If a member does not confirm, the command fails and explains how to
-    /// recover. Members save the new cookie to their cookie files; members that cannot are listed
-    /// at the end.
+    /// recover. Members save the new cookie to their cookie files; if a member cannot, the
+    /// command changes nothing unless you supply the cookie with --cookie-file.
     #[command(after_help = "Examples:\n  chisme keys rotate\n  \
         chisme cookie --output new && chisme keys rotate --cookie-file new")]
     Rotate {
         /// File with the new cookie; `-` reads stdin. By default a random cookie is generated, and
-        /// the agent must be able to save it.
+        /// every member must be able to save it.
         #[arg(long, value_name = "FILE")]
         cookie_file: Option<PathBuf>,
         /// Timeout for each step. Unresponsive members get at least 5 seconds.

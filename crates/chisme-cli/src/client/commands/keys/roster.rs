@@ -65,6 +65,10 @@ impl Roster {
         self.skipped.extend(names);
     }
 
+    pub(super) fn is_skipped(&self, name: &str) -> bool {
+        self.skipped.contains(name)
+    }
+
     /// Fails if an expected member is not up, because that member may still be using a key that is
     /// about to be revoked.
     pub(super) async fn expect_all_up(&mut self, client: &Client) -> anyhow::Result<()> {

@@ -28,6 +28,9 @@ use crate::config::cookie::read::new_from;
 /// The advice shown when members are missing after the cluster has switched to the new key.
 const LOCKED_OUT_ADVICE: &str = "the other members use the new cookie now, so a member that starts with the old one is locked out. Give each missing member the new cookie, from --cookie-file or from the cookie file of this agent, and restart it. Then run `chisme keys revoke --others --cookie-file FILE` with the new cookie";
 
+/// The advice shown when members cannot save a generated cookie.
+const OWN_COOKIE_ADVICE: &str = "run `chisme cookie --output new-cookie` and `chisme keys rotate --cookie-file new-cookie`, and give these members that cookie before they restart";
+
 /// A key rotation in progress.
 struct Rotation {
     client: Client,
@@ -55,12 +58,8 @@ pub(crate) async fn rotate(
     let roster = Roster::read(&client, without_missing).await?;
     let before = client.keys().await?;
     let status = client.status().await?;
-    let own = status.name;
-    let has_saved_own = before.iter().any(|row| row.name == own && row.saved);
-    if file.is_none() && !has_saved_own {
-        bail!(
-            "{own} has not saved its current cookie, so it could not save a new one: run `chisme cookie --output new-cookie`, then `chisme keys rotate --cookie-file new-cookie`, and start it with that cookie from then on"
-        );
+    if file.is_none() {
+        expect_all_can_save(&before).context("nothing was changed")?;
     }
     warn_of_unresponsive(&before);
     if let Some(key) = interrupted_switch(&status.keys, &before) {
@@ -73,19 +72,44 @@ pub(crate) async fn rotate(
     let key = added.key;
     let mut rotation = Rotation { client, key, timeout, without_missing, roster };
     expect_no_refusal(&added.members, &rotation.key, KeyStep::Accept)?;
-    rotation.until_taken(KeyStep::Accept).await.context("the old key stays in use")?;
+    let members =
+        rotation.until_taken(KeyStep::Accept).await.context("the old key stays in use")?;
+    if file.is_none() {
+        // A member may have joined or come back since the first check.
+        expect_all_can_save(&members).context("the old key stays in use")?;
+    }
     rotation.until_taken(KeyStep::Seal).await?;
-    let unsaved = seal_until_saved(&rotation.client, &before, &rotation.key).await?;
-    if file.is_none() && unsaved.contains(&own) {
+    let mut unsaved = seal_until_saved(&rotation.client, &members, &rotation.key).await?;
+    unsaved.retain(|name| !rotation.roster.is_skipped(name));
+    if file.is_none() && !unsaved.is_empty() {
         bail!(
-            "{}: {own} has not saved the new cookie, so it may exist only in memory. All keys stay accepted: check the log of {own}, then retry",
-            rotation.key
+            "{}: these members have failed to save the new cookie, and would be locked out after a restart: {} (all keys stay accepted. Their logs say why. Then {OWN_COOKIE_ADVICE})",
+            rotation.key,
+            names(&unsaved)
         );
     }
     rotation.until_taken(KeyStep::Only).await?;
     warn_of_unsaved(&unsaved);
     report_absent_members(&rotation.client, NEED_COOKIE).await?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Fails if a member that has answered could not save a generated cookie, which the operator does
+/// not have either.
+fn expect_all_can_save(members: &[MemberKeysRow]) -> anyhow::Result<()> {
+    let mut unable = Vec::new();
+    for member in members {
+        if member.keys.is_some() && !member.saved {
+            unable.push(member.name.clone());
+        }
+    }
+    if unable.is_empty() {
+        return Ok(());
+    }
+    bail!(
+        "these members cannot save a new cookie, and would be locked out after a restart: {} ({OWN_COOKIE_ADVICE})",
+        names(&unable)
+    );
 }
 
 /// Returns the new key of an interrupted rotation, if other members switched to that key but this
@@ -112,8 +136,9 @@ fn read_cookie(file: &Path) -> Result<CookieText, UsageError> {
 }
 
 impl Rotation {
-    /// Retries a step until all members have confirmed it or the timeout expires.
-    async fn until_taken(&mut self, step: KeyStep) -> anyhow::Result<()> {
+    /// Retries a step until all members have confirmed it or the timeout expires. Returns the
+    /// members' last reports.
+    async fn until_taken(&mut self, step: KeyStep) -> anyhow::Result<Vec<MemberKeysRow>> {
         let what = match step {
             KeyStep::Accept => "accept the new key",
             KeyStep::Seal => "send with the new key",
@@ -127,7 +152,7 @@ impl Rotation {
             let all = members.len();
             if missing.is_empty() {
                 out(&format!("{}: all {all} members {what}\n", self.key))?;
-                return Ok(());
+                return Ok(members);
             }
             let done = all - missing.len();
             let listed = names(&missing);
@@ -136,7 +161,7 @@ impl Rotation {
                 if self.without_missing {
                     complain(&format!("{state} (continuing without them)"));
                     self.roster.skip(missing);
-                    return Ok(());
+                    return Ok(members);
                 }
                 let advice =
                     if step == KeyStep::Accept { MISSING_ADVICE } else { LOCKED_OUT_ADVICE };
