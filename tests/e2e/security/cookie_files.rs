@@ -70,7 +70,7 @@ fn cookie_that_never_became_primary_is_withdrawn_with_its_file() {
 }
 
 #[test]
-fn initial_placeholder_cookie_is_withdrawn_or_reported() {
+fn initial_placeholder_cookie_is_withdrawn_unless_a_peer_has_used_it() {
     let mut cluster = RotatingAgents::start();
     cluster.agents[0].leave();
     for is_used in [false, true] {
@@ -85,7 +85,6 @@ fn initial_placeholder_cookie_is_withdrawn_or_reported() {
         restarted.signal(Signal::HUP);
         restarted.expect_log(&["reloaded the cookies"]);
         assert_eq!(roles(&restarted).len(), 1 + usize::from(is_used));
-        assert_eq!(has_problem(&restarted, "still lets strangers join"), is_used);
         restarted.kill();
     }
 }
@@ -107,6 +106,25 @@ fn accepted_cookie_follows_its_file() {
     until("the agent accepts the repaired file", || roles(first) == ["primary", "configured"]);
     fs::remove_file(&file).expect("remove the file");
     until("the agent withdraws the cookie", || roles(first) == ["primary"]);
+}
+
+#[test]
+#[ignore = "slow: waits for real timeouts"]
+fn status_names_the_members_that_still_send_with_a_replaced_cookie() {
+    let mut cluster = RotatingAgents::start();
+    let new = cluster.dir.path().join("new");
+    write(&new, &"e3".repeat(32));
+    cluster.agents[2].leave();
+    let accept = ["--accept-cookie-file", new.to_str().expect("valid UTF-8")];
+    cluster.agents[2] = cluster.spec(3).args(&accept).start_ready();
+    until("n3 is back", || cluster.agents.iter().all(|agent| agent.view().len() == 2));
+
+    write(&cluster.file(1), &"e3".repeat(32));
+    write(&cluster.file(2), &"e3".repeat(32));
+    let first = &cluster.agents[0];
+    until("n1 names n3", || has_problem(first, "still send with it: n3@chisme.test ("));
+    write(&cluster.file(3), &"e3".repeat(32));
+    until("the problem has ended", || !has_problem(first, "still send with it"));
 }
 
 #[test]

@@ -18,6 +18,8 @@ pub enum FuzzCommand {
     Connect(u8),
     /// Ping a member.
     Ping(u8),
+    /// Stop accepting a retired key.
+    DiscardKey(u8),
     /// Set the wall clock.
     Clock(u64),
     /// Resolve the seeds.
@@ -59,6 +61,7 @@ impl FuzzCommand {
         match *self {
             Self::Connect(to) => Command::Connect { request, contacts: vec![contact(to)] },
             Self::Ping(number) => Command::Ping { request, name: name(number % NAMES) },
+            Self::DiscardKey(cookie) => Command::DiscardKey(key_ring(cookie).id()),
             Self::Clock(millis) => Command::SetClock(millis),
             Self::Seeds => Command::ResolveSeeds,
             Self::Keys(how, cookie) => {

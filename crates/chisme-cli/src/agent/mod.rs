@@ -65,6 +65,8 @@ pub(crate) struct AgentState {
     pub(crate) cookie_file: Arc<Mutex<CookieFile>>,
     /// Current problems with the cookie files, for the status report.
     pub(crate) cookie_problems: Mutex<Vec<String>>,
+    /// Names the members that still send with a replaced cookie, for the status report.
+    pub(crate) replaced_cookie_problem: Mutex<Option<String>>,
     pub(crate) reload: ReloadHandle,
     /// The `--http-token-file`, if configured.
     pub(crate) token_file: Option<TokenFile>,
@@ -105,6 +107,7 @@ impl AgentState {
             origins: Mutex::new(setup.origins),
             cookie_file: setup.cookie_file,
             cookie_problems: Mutex::default(),
+            replaced_cookie_problem: Mutex::default(),
             reload: setup.reload,
             token_file: setup.token_file,
             refusals: Arc::new(Refusals::new()),

@@ -1,9 +1,14 @@
 //! Request and response types for key rotation.
 
+use std::time::Duration;
+
 use chisme::keyring::MemberKeys;
 use serde::{Deserialize, Serialize};
 
 use super::cookie_text::CookieText;
+
+/// How long a member that has gone still holds up a change of keys, since it may be restarting.
+pub(crate) const RESTART_TIME: Duration = Duration::from_secs(60);
 
 /// A request to install the key of a new cookie on all members.
 #[derive(Clone, Debug, Serialize, Deserialize)]

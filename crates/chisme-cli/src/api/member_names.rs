@@ -1,4 +1,7 @@
-//! The ways in which commands and requests can name a member.
+//! The ways in which commands and requests can name a member, and messages list several.
+
+/// The maximum number of names in one message.
+const MAX_NAMES: usize = 10;
 
 /// How a text names the member `web@db-1.example.com`, from the most to the least specific.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +35,13 @@ pub(crate) fn find<'a, M>(
         }
     }
     found
+}
+
+/// Lists members in a message.
+pub(crate) fn names(names: &[String]) -> String {
+    let more = names.len().saturating_sub(MAX_NAMES);
+    let shown = names[..names.len() - more].join(" ");
+    if more == 0 { shown } else { format!("{shown} and {more} more") }
 }
 
 fn spelling(text: &str, full_name: &str) -> Option<Spelling> {

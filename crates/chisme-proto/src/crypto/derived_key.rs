@@ -42,7 +42,7 @@ numbered! {
         /// from the configuration.
         Configured = 2 "configured",
         /// A key that has been replaced, perhaps because it leaked. Peers that hold it cannot
-        /// change keys, but can still gossip until it is revoked.
+        /// change keys, but can still gossip until it is revoked or discarded.
         Retired = 3 "retired",
     }
 }

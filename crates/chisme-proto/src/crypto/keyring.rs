@@ -193,6 +193,11 @@ impl KeyRing {
         }
     }
 
+    /// Stops accepting a retired key, without revoking it.
+    pub(crate) fn discard(&mut self, id: KeyId) {
+        self.accepted.retain(|key| key.id != id || key.role != KeyRole::Retired);
+    }
+
     /// Revokes every key except the primary key.
     pub(crate) fn revoke_others(&mut self) {
         let others: Vec<KeyId> = self.accepted.iter().map(|key| key.id).collect();

@@ -43,6 +43,8 @@ pub enum Command {
     SetKeys(KeyRing),
     /// Replace the [configured](crate::KeyRole::Configured) keys. The sealing key does not change.
     SetAccepted(Vec<StretchedCookie>),
+    /// Stop accepting a [retired](crate::KeyRole::Retired) key on this node, without revoking it.
+    DiscardKey(KeyId),
     /// Record that this key's cookie has been saved for use after a restart. See
     /// [`KeyReport::saved`](crate::KeyReport::saved).
     SetSaved(KeyId),

@@ -31,6 +31,7 @@ impl Node {
                 let keys = &mut self.components.security.keys;
                 *keys = keys.with_configured(&cookies);
             }
+            Command::DiscardKey(key) => self.components.security.keys.discard(key),
             Command::SetSaved(key) => self.components.security.saved_key = Some(key),
             Command::ChangeKeys { request, change } => {
                 self.run(|components, cx| components.security.change_keys(request, change, cx));

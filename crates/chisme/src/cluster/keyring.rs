@@ -53,9 +53,9 @@ impl Cluster {
 impl Keyring<'_> {
     /// Makes this node seal with `cookie`, and also accept the cookies in `accepted`.
     ///
-    /// The previous cookie is retired. It stays accepted until [`revoke`](Self::revoke) is called,
-    /// because peers may still use it, but its holders can no longer change this node's keys.
-    /// If no peer has ever used it, it is rejected at once.
+    /// The previous cookie is retired. Peers may still use it, so it stays accepted until you
+    /// [`revoke`](Self::revoke) or [`discard`](Self::discard) it, but its holders can no longer
+    /// change this node's keys. If no peer has ever used it, it is rejected at once.
     /// `accepted` has the same effect as in [`set_accepted`](Self::set_accepted).
     ///
     /// Cancel safe.
@@ -89,6 +89,17 @@ impl Keyring<'_> {
         let platform = &self.cluster.fixed().platform;
         let stretched = platform.unblock(move || cookies.iter().map(stretch).collect()).await;
         Ok(self.cluster.request(Request::SetAccepted(stretched)).await?)
+    }
+
+    /// Makes this node stop accepting a key that [`set_cookie`](Self::set_cookie) has retired. Call
+    /// it once [`list`](Self::list) shows that no member seals with that key.
+    ///
+    /// Unlike a revocation, this affects no other member, and the cookie can be used again later.
+    /// It has no effect on a key that is not retired.
+    ///
+    /// Cancel safe.
+    pub async fn discard(self, key: KeyId) -> Result<(), Stopped> {
+        self.cluster.request(Request::DiscardKey(key)).await
     }
 
     /// Returns the id of the key that is derived from `cookie` in this cluster. Cancel safe.

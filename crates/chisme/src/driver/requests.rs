@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use chisme_proto::{
     CandidacyCommand, CandidacyError, CandidacyId, Command, Contact, ContactReport, Input,
-    KeyChange, KeyRing, MemberKeys, MemberState, NodeName, PublishError, RecordEdit, RecordError,
-    RequestId, StretchedCookie, Tags, Term, Warning,
+    KeyChange, KeyId, KeyRing, MemberKeys, MemberState, NodeName, PublishError, RecordEdit,
+    RecordError, RequestId, StretchedCookie, Tags, Term, Warning,
 };
 use tokio::sync::oneshot;
 
@@ -61,6 +61,7 @@ pub(crate) enum Request {
     Leave,
     SetKeys(Box<KeyRing>),
     SetAccepted(Vec<StretchedCookie>),
+    DiscardKey(KeyId),
     ChangeKeys {
         change: KeyChange,
         answer: oneshot::Sender<Result<Vec<MemberKeys>, Error>>,
@@ -164,6 +165,7 @@ impl Driver {
                 Command::Leave
             }
             Request::SetAccepted(cookies) => Command::SetAccepted(cookies),
+            Request::DiscardKey(key) => Command::DiscardKey(key),
             Request::SetKeys(keys) => {
                 if self.cookie_saver.is_enabled() {
                     // Mark the cookie as saved, because the caller loaded it from its own storage.

@@ -7,5 +7,7 @@
 
 pub(crate) mod file_versions; // detects that a file has changed
 pub(crate) mod origins; // where the cookies and seeds came from, for the status
+mod replaced; // drops the old cookie after a switch
 pub(crate) mod state; // decides which cookies the node accepts, without I/O
+mod timing; // timeouts and poll intervals
 pub(crate) mod watcher; // reads the files, and applies the state to the node

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use chisme::Cluster;
-use chisme::internal::{ClusterExt, KeyUse, Status};
+use chisme::internal::{ClusterExt, Status};
 use chisme::keyring::KeyId;
-use chisme_proto::KeyRole;
 
 use super::state::CookieState;
 use crate::config::seed_setting::SeedSetting;
@@ -32,7 +31,6 @@ pub(crate) struct KeyOrigin {
     cookie: String,
     /// Whether the source has since stopped providing this cookie.
     is_replaced: bool,
-    is_weak: bool,
 }
 
 impl Origins {
@@ -57,11 +55,7 @@ impl Origins {
             if *found == cookies.primary {
                 configured_key = Some(key);
             }
-            let is_weak = found.cookie.is_weak();
-            keys.insert(
-                key,
-                KeyOrigin { cookie: found.origin.clone(), is_replaced: false, is_weak },
-            );
+            keys.insert(key, KeyOrigin { cookie: found.origin.clone(), is_replaced: false });
         }
         Self {
             cookie: cookies.primary.origin.clone(),
@@ -85,27 +79,12 @@ impl Origins {
         ))
     }
 
-    /// Returns a problem description if a retired weak cookie is still accepted. This can happen if
-    /// the cookie file held a placeholder when the agent started.
-    pub(crate) fn weak_retired_key(&self, keys: &[KeyUse]) -> Option<String> {
-        for key in keys {
-            let Some(origin) = self.keys.get(&key.id) else { continue };
-            if key.role == KeyRole::Retired && origin.is_weak {
-                return Some(format!(
-                    "an earlier weak cookie ({}) still lets strangers join: run `chisme keys revoke --others --cookie-file FILE` with the current cookie, or restart this agent",
-                    origin.cookie
-                ));
-            }
-        }
-        None
-    }
-
     /// Describes where a key's cookie came from.
     pub(crate) fn of_key(&self, key: &KeyId) -> String {
         match self.keys.get(key) {
             None => "a cookie received from a member".to_owned(),
-            Some(KeyOrigin { cookie, is_replaced: true, .. }) => format!("an earlier {cookie}"),
-            Some(KeyOrigin { cookie, is_replaced: false, .. }) => cookie.clone(),
+            Some(KeyOrigin { cookie, is_replaced: true }) => format!("an earlier {cookie}"),
+            Some(KeyOrigin { cookie, is_replaced: false }) => cookie.clone(),
         }
     }
 }

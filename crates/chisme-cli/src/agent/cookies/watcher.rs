@@ -10,19 +10,12 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::file_versions::{FileVersions, until_written};
 use super::origins::Origins;
+use super::replaced::ReplacedKeys;
 use super::state::{CookieState, NodeKey, Reading};
+use super::timing::{SWITCH_TIMEOUT, poll_interval};
 use crate::agent::AgentState;
 use crate::config::cookie::read::from_file;
 use crate::config::settings::Settings;
-
-/// How long to wait for all members to accept a new cookie before switching to it anyway.
-const SWITCH_TIMEOUT: Duration = Duration::from_secs(180);
-
-/// The minimum interval between polls of the members' keys. In larger clusters, the interval is
-/// [`POLL_INTERVAL_PER_MEMBER`] times the number of members, so that each agent averages at most 20
-/// queries per second.
-const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
-const POLL_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(50);
 
 /// How often to poll the files while a secondary cookie is accepted, in order to notice that
 /// cookie's removal. Polling is needed because some changes, such as edits to a file mounted into a
@@ -37,6 +30,8 @@ pub(crate) enum CookieEvent {
     FilesChanged,
     /// All members have accepted the pending cookie, or the wait for them has timed out.
     MembersReady,
+    /// The members have reported their keys, which decide whether a replaced cookie ends.
+    KeysPolled(Vec<MemberKeys>),
 }
 
 /// Keeps the node's cookies in sync with the cookie files.
@@ -47,6 +42,7 @@ pub(crate) struct CookieWatcher {
     read_at: Instant,
     /// When the pending cookie was first read.
     pending_since: Instant,
+    replaced: ReplacedKeys,
     /// Signals that a cookie file may have changed. Sending on this channel also refreshes the
     /// agent's entry in the runtime directory, which records the cookie file's path.
     dir_changes: watch::Sender<()>,
@@ -60,7 +56,14 @@ impl CookieWatcher {
         dir_changes: watch::Sender<()>,
     ) -> Self {
         let now = Instant::now();
-        Self { state, versions, read_at: now, pending_since: now, dir_changes }
+        Self {
+            state,
+            versions,
+            read_at: now,
+            pending_since: now,
+            replaced: ReplacedKeys::default(),
+            dir_changes,
+        }
     }
 
     /// Waits for the next event. Cancel safe.
@@ -78,6 +81,11 @@ impl CookieWatcher {
         tokio::select! {
             () = changed => {}
             () = sleep_until(self.read_at + RETRY_INTERVAL), if has_problems => {}
+            members = self.replaced.poll(cluster) => {
+                if !self.have_files_changed(settings) {
+                    return CookieEvent::KeysPolled(members);
+                }
+            }
             () = self.members_ready(cluster) => {
                 if !self.have_files_changed(settings) {
                     return CookieEvent::MembersReady;
@@ -110,6 +118,11 @@ impl CookieWatcher {
                 self.read(settings, agent).await?
             }
             CookieEvent::MembersReady => self.state.clone().switched(),
+            CookieEvent::KeysPolled(members) => {
+                self.replaced.handle_poll(members, &agent.cluster).await?;
+                *agent.replaced_cookie_problem.lock() = self.replaced.problem();
+                return Ok(());
+            }
         };
         if self.apply(next, settings, agent, "changed file").await? {
             agent.cluster.refresh_seeds().await?;
@@ -168,10 +181,16 @@ impl CookieWatcher {
             keys.set_cookie(next.primary.cookie.clone(), others).await?;
             if seals_with(&agent.cluster, &next.primary.cookie).await? {
                 agent.cookie_file.lock().cookie = Some(next.primary.cookie.clone());
+                self.replaced.note_switch(&agent.cluster).await?;
             } else {
                 next = next.refused(self.state.primary.clone());
             }
         }
+        let mut configured = Vec::new();
+        for found in next.others() {
+            configured.push(keys.id_of(found.cookie.clone()).await);
+        }
+        self.replaced.set_configured(configured, &agent.cluster);
         agent.cookie_file.lock().locate(&settings.cookie);
         self.dir_changes.send_replace(());
 
@@ -259,8 +278,7 @@ async fn until_accepted(cluster: &Cluster, cookie: &Cookie, deadline: Instant) {
                 );
             }
         }
-        let count = u32::try_from(members.len()).unwrap_or(u32::MAX);
-        sleep(MIN_POLL_INTERVAL.max(POLL_INTERVAL_PER_MEMBER * count)).await;
+        sleep(poll_interval(members.len())).await;
     }
 }
 

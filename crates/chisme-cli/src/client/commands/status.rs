@@ -5,7 +5,6 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chisme_proto::KeyRole;
 use chisme_terminal::{escape_controls, out};
 
 use crate::api::members::describe_contacts;
@@ -137,8 +136,6 @@ fn describe_key(key: &KeyRow) -> String {
     let KeyRow { key: id, cookie, .. } = key;
     let what = if key.seals {
         "sends and receives".to_owned()
-    } else if key.role == KeyRole::Retired.as_str() {
-        format!("receives only, until `chisme keys revoke {id}`")
     } else {
         format!("receives only ({})", key.role)
     };
@@ -227,7 +224,7 @@ mod tests {
             "malla.local: no such name [10.0.0.9:4747] (from the default)",
             "seed address 10.0.0.9:4747: port closed",
             "8157f998 (--cookie) sends and receives; nothing received yet",
-            "0a1b2c3d (an earlier --cookie) receives only, until `chisme keys revoke 0a1b2c3d`",
+            "0a1b2c3d (an earlier --cookie) receives only (retired)",
             "2 up (including this node, 0 suspected), 1 down, 0 left",
             "refused 10.0.0.7:4747: why (× 2)",
             "5 datagrams",

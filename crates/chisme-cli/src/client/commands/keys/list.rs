@@ -7,8 +7,9 @@ use chisme_terminal::out;
 use serde::Serialize;
 
 use super::steps::{OnUnresponsive, pending_members};
-use super::warnings::{names, warn_of_unresponsive};
+use super::warnings::warn_of_unresponsive;
 use crate::api::keys::KeyStep;
+use crate::api::member_names::names;
 use crate::api::status::KeyRow;
 use crate::client::connection::Client;
 

@@ -10,8 +10,9 @@ use chisme_terminal::{complain, out};
 
 use super::roster::Roster;
 use super::steps::{OnUnresponsive, pending_members, seal_until_saved, take_step};
-use super::warnings::{NEED_COOKIE, names, report_absent_members};
+use super::warnings::{NEED_COOKIE, report_absent_members};
 use crate::api::keys::KeyStep;
+use crate::api::member_names::names;
 use crate::client::connection::{Client, usage_error};
 use crate::config::cookie::read::new_from;
 

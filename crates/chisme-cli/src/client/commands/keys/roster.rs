@@ -4,18 +4,15 @@
 //! would be locked out if the change went ahead without it.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use anyhow::bail;
 use chisme::{Member, MemberState};
 
-use super::warnings::names;
-use crate::api::keys::MemberKeysRow;
+use crate::api::keys::{MemberKeysRow, RESTART_TIME};
+use crate::api::member_names::names;
 use crate::client::commands::members::agent_time;
 use crate::client::connection::{Client, ClientError};
-
-/// How long a member that has left is still expected to return, since it may just be restarting.
-const RESTART_TIME: Duration = Duration::from_secs(60);
 
 /// The advice shown when members are missing and no key has been replaced yet.
 pub(super) const MISSING_ADVICE: &str = "bring them back and retry. If down members are gone for good, run `chisme forget NAME`, or `chisme forget --down-for 10m` for all that have been down that long. If a member has left, wait a minute. Or add --without-missing; the missing members then need the new cookie to rejoin";
@@ -128,6 +125,8 @@ impl Roster {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use chisme::internal::MemberExt;
 
     use super::*;

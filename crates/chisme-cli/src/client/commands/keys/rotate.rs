@@ -16,11 +16,10 @@ use super::roster::{MISSING_ADVICE, Roster};
 use super::steps::{
     OnUnresponsive, RETRY_INTERVAL, expect_no_refusal, pending_members, seal_until_saved, take_step,
 };
-use super::warnings::{
-    NEED_COOKIE, names, report_absent_members, warn_of_unresponsive, warn_of_unsaved,
-};
+use super::warnings::{NEED_COOKIE, report_absent_members, warn_of_unresponsive, warn_of_unsaved};
 use crate::api::cookie_text::CookieText;
 use crate::api::keys::{KeyStep, MemberKeysRow};
+use crate::api::member_names::names;
 use crate::api::status::KeyRow;
 use crate::client::connection::{Client, MAX_WAIT_TIMEOUT, usage_error};
 use crate::config::cookie::read::new_from;

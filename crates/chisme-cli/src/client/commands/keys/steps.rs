@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::bail;
 use tokio::time::{Instant, sleep};
 
-use super::warnings::names;
 use crate::api::keys::{KeyStep, MemberKeysRow};
+use crate::api::member_names::names;
 use crate::client::connection::{Client, usage_error};
 
 /// The delay before a step is retried.

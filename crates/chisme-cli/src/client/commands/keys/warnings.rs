@@ -3,10 +3,8 @@
 use chisme_terminal::{complain, out};
 
 use crate::api::keys::MemberKeysRow;
+use crate::api::member_names::names;
 use crate::client::connection::Client;
-
-/// The maximum number of names in one message.
-const MAX_NAMES: usize = 10;
 
 /// The `consequence` to pass to [`report_absent_members`] once all old keys have been revoked.
 pub(super) const NEED_COOKIE: &str = "need the new cookie to rejoin";
@@ -53,10 +51,4 @@ pub(super) fn warn_of_unresponsive(members: &[MemberKeysRow]) {
     if !silent.is_empty() {
         complain(&format!("{} members did not answer: {}", silent.len(), names(&silent)));
     }
-}
-
-pub(super) fn names(names: &[String]) -> String {
-    let more = names.len().saturating_sub(MAX_NAMES);
-    let shown = names[..names.len() - more].join(" ");
-    if more == 0 { shown } else { format!("{shown} and {more} more") }
 }
