@@ -4,7 +4,7 @@
 //! until Ctrl-C:
 //!
 //! ```text
-//! export CHISME_COOKIE=a-long-shared-secret
+//! export CHISME_COOKIE=$(cat ~/.chisme.cookie)    # `cargo run -- cookie` creates this file
 //! cargo run -p chisme-examples --example billing -- bill-1@127.0.0.1 8001
 //! cargo run -p chisme-examples --example billing -- bill-2@127.0.0.1 8002 127.0.0.1:4747
 //! ```

@@ -7,7 +7,7 @@
 //! when you resume it.
 //!
 //! ```text
-//! export CHISME_COOKIE=a-long-shared-secret
+//! export CHISME_COOKIE=$(cat ~/.chisme.cookie)    # `cargo run -- cookie` creates this file
 //! cargo run -p chisme-examples --example cache -- /tmp/values a@127.0.0.1
 //! cargo run -p chisme-examples --example cache -- /tmp/values b@127.0.0.1 127.0.0.1:4747
 //! cargo run -p chisme-examples --example cache -- /tmp/values c@127.0.0.1 127.0.0.1:4747

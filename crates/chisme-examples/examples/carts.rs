@@ -6,7 +6,7 @@
 //! Run it in three terminals, and call any instance. The carts survive if you stop one.
 //!
 //! ```text
-//! export CHISME_COOKIE=a-long-shared-secret
+//! export CHISME_COOKIE=$(cat ~/.chisme.cookie)    # `cargo run -- cookie` creates this file
 //! cargo run -p chisme-examples --example carts -- /tmp/carts a@127.0.0.1 8001
 //! cargo run -p chisme-examples --example carts -- /tmp/carts b@127.0.0.1 8002 127.0.0.1:4747
 //! cargo run -p chisme-examples --example carts -- /tmp/carts c@127.0.0.1 8003 127.0.0.1:4747

@@ -1,7 +1,7 @@
 //! A custom seed source: the contacts come from the output of a command, one `ip:port` per line.
 //!
 //! ```text
-//! export CHISME_COOKIE=...
+//! export CHISME_COOKIE=$(cat ~/.chisme.cookie)    # `cargo run -- cookie` creates this file
 //! cargo run -p chisme-examples --example custom_seed_source -- n1@10.0.0.7 'consul ...'
 //! ```
 

@@ -3,7 +3,8 @@
 //! Run it in two terminals. Then stop one copy with Ctrl-C, or with `kill -9`:
 //!
 //! ```text
-//! CHISME_COOKIE=only-for-this-example cargo run -p chisme-examples --example failure_detection
+//! export CHISME_COOKIE=$(cat ~/.chisme.cookie)    # `cargo run -- cookie` creates this file
+//! cargo run -p chisme-examples --example failure_detection
 //! ```
 
 use anyhow::Context;

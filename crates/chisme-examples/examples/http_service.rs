@@ -5,7 +5,7 @@
 //! second:
 //!
 //! ```text
-//! export CHISME_COOKIE=a-long-shared-secret
+//! export CHISME_COOKIE=$(cat ~/.chisme.cookie)    # `cargo run -- cookie` creates this file
 //! cargo run -p chisme-examples --example http_service -- web-1@127.0.0.1 8001
 //! cargo run -p chisme-examples --example http_service -- web-2@127.0.0.1 8002 127.0.0.1:4747
 //! curl localhost:8001/peers

@@ -7,7 +7,7 @@
 //! socket types differ.
 //!
 //! ```text
-//! export CHISME_COOKIE=a-long-shared-secret
+//! export CHISME_COOKIE=$(cat ~/.chisme.cookie)    # `cargo run -- cookie` creates this file
 //! cargo run -p chisme-examples --example quota -- a@127.0.0.1 8001
 //! cargo run -p chisme-examples --example quota -- b@127.0.0.1 8002 127.0.0.1:4747
 //! cargo run -p chisme-examples --example quota -- c@127.0.0.1 8003 127.0.0.1:4747

@@ -7,7 +7,7 @@
 //! store rejects its token.
 //!
 //! ```text
-//! export CHISME_COOKIE=a-long-shared-secret
+//! export CHISME_COOKIE=$(cat ~/.chisme.cookie)    # `cargo run -- cookie` creates this file
 //! cargo run -p chisme-examples --example singleton -- /tmp/store a@127.0.0.1
 //! cargo run -p chisme-examples --example singleton -- /tmp/store b@127.0.0.1 127.0.0.1:4747
 //! cargo run -p chisme-examples --example singleton -- /tmp/store c@127.0.0.1 127.0.0.1:4747

@@ -2,7 +2,7 @@
 //! one:
 //!
 //! ```text
-//! export CHISME_COOKIE=a-long-shared-secret
+//! export CHISME_COOKIE=$(cat ~/.chisme.cookie)    # `cargo run -- cookie` creates this file
 //! cargo run -p chisme-examples --example tcp -- a@one 127.0.0.1:9001
 //! cargo run -p chisme-examples --example tcp -- b@two 127.0.0.1:9002 127.0.0.1:9001
 //! ```

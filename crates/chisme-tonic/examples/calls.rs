@@ -2,7 +2,7 @@
 //! instance: the calls from `billing` keep succeeding.
 //!
 //! ```text
-//! export CHISME_COOKIE=a-long-shared-secret
+//! export CHISME_COOKIE=$(cat ~/.chisme.cookie)    # `cargo run -- cookie` creates this file
 //! cargo run -p chisme-tonic --example calls -- a@127.0.0.1 billing:9001 stock
 //! cargo run -p chisme-tonic --example calls -- b@127.0.0.1 stock:9002 mail 127.0.0.1:4747
 //! cargo run -p chisme-tonic --example calls -- c@127.0.0.1 stock:9003 mail 127.0.0.1:4747

@@ -47,8 +47,9 @@
 //! }
 //! ```
 //!
-//! Run `CHISME_COOKIE=only-for-this-example cargo run` in two terminals, and end the second copy
-//! with `kill -9`. The first copy prints:
+//! Generate a cookie with `openssl rand -hex 32`, and export it as `CHISME_COOKIE` in two
+//! terminals. Run the program in both, and end the second copy with `kill -9`. The first copy
+//! prints:
 //!
 //! ```text
 //! I am web-4101@laptop
