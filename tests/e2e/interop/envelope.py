@@ -51,9 +51,9 @@ def hkdf(secret: bytes, info: str) -> bytes:
 
 class Keys:
     def __init__(self, cookie: str, cluster: str) -> None:
-        cookie = cookie.removeprefix("\ufeff").rstrip()
-        if re.fullmatch("[0-9a-fA-F]{64}", cookie.lstrip()):
-            secret = bytes.fromhex(cookie.lstrip())
+        cookie = cookie.removeprefix("\ufeff").strip()
+        if re.fullmatch("[0-9a-fA-F]{64}", cookie):
+            secret = bytes.fromhex(cookie)
         else:
             secret = hashlib.pbkdf2_hmac("sha512", cookie.encode(), b"chisme cookie v1", 42_000, 32)
         derived = hkdf(secret, "chisme authentication key v2 " + cluster)

@@ -335,7 +335,7 @@ class Reader:
         The other fields are discarded. The length in front says where the service ends.
         """
         fields = Reader(self.take(self.number(32)))
-        name, _id = fields.text(), fields.option(fields.text)
+        name = fields.text()
         if fields.byte() == OWN_ADDRESS:
             fields.text()
         port, status, weight, version = fields.number(16), fields.byte(), fields.number(16), fields.text()

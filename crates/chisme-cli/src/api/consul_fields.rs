@@ -3,16 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use bincode::config::{Configuration, Limit, LittleEndian, Varint};
-use bincode::error::DecodeError;
-use chisme::{MAX_RECORD_BYTES, Service};
+use bincode::config::standard;
+use chisme::Service;
 use chisme_proto::{MAX_KEY_BYTES, agent_details, agent_details_mut, check_address};
 use serde::{Deserialize, Serialize};
 
-/// The limit keeps a forged length from being allocated. It counts decoded bytes, of which a length
-/// has eight.
-const ENCODING: Configuration<LittleEndian, Varint, Limit<{ 8 * MAX_RECORD_BYTES }>> =
-    bincode::config::standard().with_limit();
+/// A tag, an address and a port.
+type Entry<'a> = (&'a str, &'a str, u16);
 
 /// What Consul's clients register and read back, although it has no effect.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,22 +20,28 @@ pub(crate) struct ConsulFields {
 }
 
 impl ConsulFields {
-    /// Reads the fields of a service. An extension that cannot be decoded counts as empty.
+    /// Reads the fields of a service, which may come from any member. Skips invalid addresses.
     pub(crate) fn of(service: &Service) -> Self {
-        Self::decode(&agent_details(service).extension).unwrap_or_default()
+        let mut fields = Self::default();
+        let Some((flags, mut rest)) = agent_details(service).extension.split_first() else {
+            return fields;
+        };
+        fields.enable_tag_override = flags & 1 == 1;
+        // This needs no size limit, because an entry only borrows its texts.
+        while let Ok((entry, len)) = bincode::borrow_decode_from_slice(rest, standard()) {
+            rest = &rest[len..];
+            let (tag, address, port): Entry<'_> = entry;
+            if check_entry(tag, address).is_ok() {
+                fields.tagged_addresses.insert(tag.to_owned(), (address.to_owned(), port));
+            }
+        }
+        fields
     }
 
     /// Checks the tags and the addresses of a registration.
     pub(crate) fn check(&self) -> Result<(), String> {
         for (tag, (address, _)) in &self.tagged_addresses {
-            if !(1..=MAX_KEY_BYTES).contains(&tag.len()) || tag.contains(char::is_control) {
-                return Err(format!(
-                    "the tag of an address must have 1 to {MAX_KEY_BYTES} bytes, and no control characters"
-                ));
-            }
-            if !address.is_empty() {
-                check_address(address).map_err(|error| error.to_string())?;
-            }
+            check_entry(tag, address)?;
         }
         Ok(())
     }
@@ -47,29 +50,27 @@ impl ConsulFields {
     pub(crate) fn write_to(&self, service: &mut Service) {
         let mut bytes = Vec::new();
         if *self != Self::default() {
-            let count = self.tagged_addresses.len() as u64;
-            append(2 * count + u64::from(self.enable_tag_override), &mut bytes);
-            for entry in &self.tagged_addresses {
-                append(entry, &mut bytes);
-            }
+            bytes.push(u8::from(self.enable_tag_override));
+        }
+        for (tag, (address, port)) in &self.tagged_addresses {
+            let entry: Entry<'_> = (tag, address, *port);
+            bincode::encode_into_std_write(entry, &mut bytes, standard())
+                .expect("a vector takes any bytes");
         }
         agent_details_mut(service).extension = bytes.into();
     }
-
-    /// Ignores the bytes after the last address, which a later release may use.
-    fn decode(mut bytes: &[u8]) -> Result<Self, DecodeError> {
-        let head: u64 = bincode::decode_from_std_read(&mut bytes, ENCODING)?;
-        let mut tagged_addresses = BTreeMap::new();
-        for _ in 0..head / 2 {
-            let (tag, address) = bincode::decode_from_std_read(&mut bytes, ENCODING)?;
-            tagged_addresses.insert(tag, address);
-        }
-        Ok(Self { enable_tag_override: head % 2 == 1, tagged_addresses })
-    }
 }
 
-fn append(value: impl bincode::Encode, bytes: &mut Vec<u8>) {
-    bincode::encode_into_std_write(value, bytes, ENCODING).expect("a vector takes any bytes");
+fn check_entry(tag: &str, address: &str) -> Result<(), String> {
+    if !(1..=MAX_KEY_BYTES).contains(&tag.len()) || tag.contains(char::is_control) {
+        return Err(format!(
+            "the tag of an address must have 1 to {MAX_KEY_BYTES} bytes, and no control characters"
+        ));
+    }
+    if address.is_empty() {
+        return Ok(());
+    }
+    check_address(address).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -93,20 +94,19 @@ mod tests {
         for (fields, bytes) in [
             (ConsulFields::default(), &b""[..]),
             (ConsulFields { enable_tag_override: true, ..ConsulFields::default() }, b"\x01"),
-            (wan("wan", "a.example"), b"\x03\x03wan\x09a.example\xfb\xbb\x01"),
+            (wan("wan", "a.example"), b"\x01\x03wan\x09a.example\xfb\xbb\x01"),
         ] {
             let mut service = with_extension(b"replaced");
             fields.write_to(&mut service);
             assert_eq!(service, with_extension(bytes));
             assert_eq!(ConsulFields::of(&service), fields);
         }
-        assert!(ConsulFields::of(&with_extension(b"\x01a later field")).enable_tag_override);
     }
 
     #[test]
-    fn forged_counts_and_lengths_count_as_no_fields() {
-        let huge = [253, 0, 0, 0, 0, 0, 1, 0, 0];
-        for bytes in [&huge[..], &[&[3][..], &huge].concat(), b"\x03\x03wa", b"\x03\x01\xff\0\0"] {
+    fn forged_lengths_and_invalid_addresses_are_skipped() {
+        let huge = [0, 253, 0, 0, 0, 0, 0, 1, 0, 0];
+        for bytes in [&huge[..], b"\0\x03wa", b"\0\x01\xff\0\0", b"\0\x03wan\x02a\n\x50"] {
             assert_eq!(ConsulFields::of(&with_extension(bytes)), ConsulFields::default());
         }
     }

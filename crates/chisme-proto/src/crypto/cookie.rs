@@ -29,16 +29,15 @@ pub struct Cookie(SecretBox<[u8]>);
 impl Cookie {
     /// Creates a cookie of 1 to 1,024 bytes.
     ///
-    /// A byte-order mark and trailing whitespace are ignored, because files and environment
-    /// variables often have them. Leading whitespace is significant, unless the rest is a random
-    /// key of 64 hexadecimal digits.
+    /// A byte-order mark and surrounding whitespace are ignored, because files and environment
+    /// variables often have them.
     ///
     /// # Errors
     /// [`ParseError`] if the text is empty or too long, or was evidently not meant as the secret: a
     /// placeholder such as `${SECRET}`, the path of a file, or a cookie with quotes or a comment.
     /// The error names the cause, and does not quote the text.
     pub fn new(text: &str) -> Result<Self, ParseError> {
-        let text = text.trim_prefix('\u{feff}').trim_end();
+        let text = text.trim_prefix('\u{feff}').trim();
         if text.len() > MAX_COOKIE_BYTES {
             let problem =
                 format!("the cookie is too long: at most {MAX_COOKIE_BYTES} bytes are allowed");
@@ -91,7 +90,7 @@ impl Cookie {
 
     /// Decodes the cookie as a raw key, or returns `None` if it is not 64 hexadecimal digits.
     fn as_random_key(&self) -> Option<Zeroizing<[u8; 32]>> {
-        let digits = self.0.expose_secret().trim_ascii();
+        let digits = self.0.expose_secret();
         if digits.len() != 64 {
             return None;
         }
@@ -192,7 +191,7 @@ mod tests {
         let digits = "00ff".repeat(16);
         let key = Cookie::new(&digits).expect("valid").as_random_key().expect("is one");
         assert_eq!(key[..4], [0x00, 0xff, 0x00, 0xff]);
-        for around in ["\u{feff}", " ", "\r\n"] {
+        for around in ["\u{feff}", " ", "\r\n", "\u{a0}"] {
             let same = Cookie::new(&format!("{around}{digits}  \n")).expect("valid");
             assert_eq!(same.as_random_key(), Some(key.clone()), "{around:?}");
         }

@@ -3,17 +3,20 @@
 use std::sync::Arc;
 
 use super::codec::de::BorrowDecoder;
+use super::codec::de::read::BorrowReader;
 use super::codec::enc::Encoder;
+use super::codec::enc::write::Writer;
 use super::codec::error::{DecodeError, EncodeError};
-use super::codec::{BorrowDecode, Encode, Extensible};
+use super::codec::{BorrowDecode, Decode, Encode, Extensible};
 use crate::{AgentDetails, Location, NodeAddresses, Service, ServiceStatus, Services, Tags};
 
 /// The flags of a service. A reader ignores the other bits, which a later release may use.
 const OUTLIVES_NODE: u32 = 1;
 const IS_UNCHECKED: u32 = 2;
 const IS_SLOW: u32 = 4;
-const HAS_REASON: u32 = 8;
-const HAS_EXTENSION: u32 = 16;
+const HAS_ID: u32 = 8;
+const HAS_REASON: u32 = 16;
+const HAS_EXTENSION: u32 = 32;
 
 /// The variant of a location that is followed by an address. The lower ones are [`NodeAddresses`].
 const OWN_ADDRESS: u8 = 4;
@@ -44,9 +47,8 @@ impl<'de, C> BorrowDecode<'de, C> for Services {
 
 impl Encode for &Service {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        let id = if self.id == self.name { None } else { Some(self.id()) };
+        let flags = flags_of(self);
         self.name.encode(encoder)?;
-        id.encode(encoder)?;
         self.location.encode(encoder)?;
         self.port.encode(encoder)?;
         (self.status as u8).encode(encoder)?;
@@ -54,8 +56,39 @@ impl Encode for &Service {
         self.version.encode(encoder)?;
         self.tags.encode(encoder)?;
         self.metadata.encode(encoder)?;
-        self.agent.encode(encoder)
+        flags.encode(encoder)?;
+        if flags & HAS_ID != 0 {
+            self.id.encode(encoder)?;
+        }
+        if let Some(reason) = self.reason() {
+            reason.encode(encoder)?;
+        }
+        if flags & HAS_EXTENSION != 0 {
+            // A varint would take a byte more for a long extension, and the services in a full
+            // state file would no longer fit. Anything longer exceeds the record's limit anyway.
+            let len = u16::try_from(self.agent.extension.len()).unwrap_or(u16::MAX);
+            encoder.writer().write(&len.to_be_bytes())?;
+            encoder.writer().write(&self.agent.extension)?;
+        }
+        Ok(())
     }
+}
+
+fn flags_of(service: &Service) -> u32 {
+    let mut flags = 0;
+    for (flag, is_set) in [
+        (OUTLIVES_NODE, service.agent.outlives_node),
+        (IS_UNCHECKED, service.agent.is_unchecked),
+        (IS_SLOW, service.agent.is_slow),
+        (HAS_ID, service.id != service.name),
+        (HAS_REASON, service.agent.reason.is_some()),
+        (HAS_EXTENSION, !service.agent.extension.is_empty()),
+    ] {
+        if is_set {
+            flags |= flag;
+        }
+    }
+    flags
 }
 
 impl<'de, C> BorrowDecode<'de, C> for Service {
@@ -63,7 +96,6 @@ impl<'de, C> BorrowDecode<'de, C> for Service {
         decoder: &mut D,
     ) -> Result<Self, DecodeError> {
         let name = String::borrow_decode(decoder)?;
-        let id = Option::borrow_decode(decoder)?.unwrap_or_else(|| name.clone());
         let location = Location::borrow_decode(decoder)?;
         let port = u16::borrow_decode(decoder)?;
         // Treat an unknown status as `Paused`, so that no traffic is routed to the service.
@@ -73,7 +105,21 @@ impl<'de, C> BorrowDecode<'de, C> for Service {
         let version = String::borrow_decode(decoder)?;
         let tags = Vec::borrow_decode(decoder)?;
         let metadata = Tags::borrow_decode(decoder)?;
-        let agent = AgentDetails::borrow_decode(decoder)?;
+        let flags = u32::borrow_decode(decoder)?;
+        let id = if flags & HAS_ID == 0 { name.clone() } else { String::borrow_decode(decoder)? };
+        let mut agent = AgentDetails {
+            outlives_node: flags & OUTLIVES_NODE != 0,
+            is_unchecked: flags & IS_UNCHECKED != 0,
+            is_slow: flags & IS_SLOW != 0,
+            ..AgentDetails::default()
+        };
+        if flags & HAS_REASON != 0 {
+            agent.reason = Some(String::borrow_decode(decoder)?.into());
+        }
+        if flags & HAS_EXTENSION != 0 {
+            let len = u16::from_be_bytes(Decode::decode(decoder)?);
+            agent.extension = decoder.borrow_reader().take_bytes(len.into())?.into();
+        }
         Ok(Self { name, id, location, tags, version, port, status, weight, metadata, agent })
     }
 }
@@ -100,55 +146,5 @@ impl<'de, C> BorrowDecode<'de, C> for Location {
             return Ok(Self::of_address(&String::borrow_decode(decoder)?));
         }
         NodeAddresses::from_u8(variant).map(Self::Node).ok_or(DecodeError::Other("not a location"))
-    }
-}
-
-impl Encode for AgentDetails {
-    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        let mut flags = 0;
-        if self.outlives_node {
-            flags |= OUTLIVES_NODE;
-        }
-        if self.is_unchecked {
-            flags |= IS_UNCHECKED;
-        }
-        if self.is_slow {
-            flags |= IS_SLOW;
-        }
-        if self.reason.is_some() {
-            flags |= HAS_REASON;
-        }
-        if !self.extension.is_empty() {
-            flags |= HAS_EXTENSION;
-        }
-        flags.encode(encoder)?;
-        if let Some(reason) = self.reason.as_deref() {
-            reason.encode(encoder)?;
-        }
-        if !self.extension.is_empty() {
-            (&*self.extension).encode(encoder)?;
-        }
-        Ok(())
-    }
-}
-
-impl<'de, C> BorrowDecode<'de, C> for AgentDetails {
-    fn borrow_decode<D: BorrowDecoder<'de, Context = C>>(
-        decoder: &mut D,
-    ) -> Result<Self, DecodeError> {
-        let flags = u32::borrow_decode(decoder)?;
-        let mut details = Self {
-            outlives_node: flags & OUTLIVES_NODE != 0,
-            is_unchecked: flags & IS_UNCHECKED != 0,
-            is_slow: flags & IS_SLOW != 0,
-            ..Self::default()
-        };
-        if flags & HAS_REASON != 0 {
-            details.reason = Some(String::borrow_decode(decoder)?.into());
-        }
-        if flags & HAS_EXTENSION != 0 {
-            details.extension = Vec::<u8>::borrow_decode(decoder)?.into();
-        }
-        Ok(details)
     }
 }

@@ -29,7 +29,7 @@ fn cookie_file_is_read_without_line_ending() {
         assert_eq!(found.cookie, Cookie::new("malla_secret").expect("valid"));
     }
     let found = find_in(cookie_file(dir.path(), " two \n\n", 0o600)).expect("valid");
-    assert_eq!(found.cookie, Cookie::new(" two").expect("valid"));
+    assert_eq!(found.cookie, Cookie::new("two").expect("valid"));
 }
 
 #[test]
