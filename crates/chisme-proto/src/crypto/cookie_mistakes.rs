@@ -2,14 +2,31 @@
 //! strangers can guess, and a cookie with text around it would silently become another key.
 
 /// The pairs of quotes that a file or a variable may have kept.
-const QUOTES: [(char, char); 4] =
-    [('"', '"'), ('\'', '\''), ('\u{201c}', '\u{201d}'), ('\u{2018}', '\u{2019}')];
+const QUOTES: [(&str, &str); 5] = [
+    ("\"", "\""),
+    ("\\\"", "\\\""),
+    ("'", "'"),
+    ("\u{201c}", "\u{201d}"),
+    ("\u{2018}", "\u{2019}"),
+];
 
 /// What surrounds an expression of a shell or a template, anywhere in the text.
-const EXPRESSIONS: [(&str, &str); 4] = [("${", "}"), ("$(", ")"), ("{{", "}}"), ("<%", "%>")];
+const EXPRESSIONS: [(&str, &str); 3] = [("${", "}"), ("$(", ")"), ("{{", "}}")];
 
 /// What surrounds a placeholder that is the whole text.
-const PLACEHOLDERS: [(char, char); 3] = [('%', '%'), ('<', '>'), ('`', '`')];
+const PLACEHOLDERS: [(&str, &str); 8] = [
+    ("%", "%"),
+    ("<", ">"),
+    ("`", "`"),
+    ("@", "@"),
+    ("__", "__"),
+    ("#{", "}"),
+    ("%{", "}"),
+    ("((", "))"),
+];
+
+/// What joins a variable to the text before it.
+const SEPARATORS: [char; 7] = ['-', '_', '.', '/', ':', ' ', '\\'];
 
 const EMPTY: &str = "is empty: set it to the output of `chisme cookie --print` or \
     `openssl rand -hex 32`, which all nodes must share";
@@ -26,7 +43,6 @@ const EXTRA_TEXT: &str = "has other text beside its 64 hexadecimal digits, which
 
 /// Returns what is wrong with `text`, as the end of a sentence that does not quote it.
 pub(super) fn find(text: &str) -> Option<&'static str> {
-    let text = text.trim();
     let unquoted = QUOTES.into_iter().find_map(|pair| between(text, pair));
     let content = unquoted.unwrap_or(text).trim();
     if content.is_empty() {
@@ -54,7 +70,7 @@ pub(super) fn find(text: &str) -> Option<&'static str> {
     None
 }
 
-fn between(text: &str, (open, close): (char, char)) -> Option<&str> {
+fn between<'a>(text: &'a str, (open, close): (&str, &str)) -> Option<&'a str> {
     text.strip_prefix(open)?.strip_suffix(close)
 }
 
@@ -67,26 +83,35 @@ fn is_placeholder(text: &str) -> bool {
     if PLACEHOLDERS.into_iter().any(|pair| between(text, pair).is_some()) {
         return true;
     }
-    text.split(['-', ' ']).any(is_variable)
+    has_variable(text)
 }
 
-/// Returns whether `word` is like `$SECRET`, or PowerShell's `$env:SECRET`.
-fn is_variable(word: &str) -> bool {
-    let Some(name) = word.strip_prefix('$') else { return false };
-    let name = name.trim_prefix("env:");
-    name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+/// Returns whether `text` is like `$SECRET` or `prod-$SECRET`.
+fn has_variable(text: &str) -> bool {
+    // A generated password often has a dollar sign, but then it has other symbols too.
+    if text
+        .contains(|c: char| !c.is_alphanumeric() && !SEPARATORS.contains(&c) && !"${".contains(c))
+    {
+        return false;
+    }
+    for word in text.split(SEPARATORS) {
+        let name = word.trim_start_matches(['$', '{']);
+        if word.starts_with('$') && name.starts_with(char::is_alphabetic) {
+            return true;
+        }
+    }
+    false
 }
 
 fn is_path(text: &str) -> bool {
-    if ["~/", "./", "../", "$HOME/", "/Users/"].iter().any(|start| text.starts_with(start)) {
+    if ["~/", "./", "../", "%d/", "file:", "/Users/"].iter().any(|start| text.starts_with(start)) {
         return true;
     }
-    // A Base64 cookie can start with a slash too, but hardly with a directory's lowercase name.
-    let Some((top, _)) = text.strip_prefix('/').and_then(|path| path.split_once('/')) else {
-        return false;
-    };
-    top.len() > 2 && top.chars().all(|c| c.is_ascii_lowercase()) && !text.ends_with('=')
+    let Some(path) = text.strip_prefix('/') else { return false };
+    // A Base64 cookie can start with a slash too, but hardly with a lowercase name.
+    let Some((top, _)) = path.split_once(['/', '.']) else { return false };
+    let is_name = top.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
+    is_name && top.len() > 2 && !text.ends_with('=')
 }
 
 fn is_key(word: &str) -> bool {
@@ -111,6 +136,9 @@ mod tests {
             (PLACEHOLDER, &["{{ .Values.cookie }}", "%SECRET%", "<no value>", "$env:SECRET"]),
             (PLACEHOLDER, &["prod-${SECRET}", "prod-$SECRET", "`cat f`", "<%= @cookie %>"]),
             (PATH, &["/run/secrets/cookie", "~/.chisme.cookie", "./cookie", "\"/etc/cookie\""]),
+            (PLACEHOLDER, &["prod_$SECRET", "$$SECRET", "\\$SECRET", "$A$B", "${SECRET", "$PWD/c"]),
+            (PLACEHOLDER, &["#{SECRET}", "%{SECRET}", "((secret))", "__SECRET__", "@SECRET@"]),
+            (PATH, &["/k8s/cookie", "/chisme.cookie", "%d/cookie", "file:/etc/cookie"]),
             (QUOTED, &["\"KEY\"", "'KEY'\r\n", "\"hunter2\"", "\u{201c}KEY\u{201d}"]),
             (SEVERAL_LINES, &["# production\nKEY\n", "KEY\r\nKEY", "hunter2\n# old", "K\0E\0"]),
             (COMMENT, &["KEY # production", "hunter2 #old", "# put the cookie here"]),
@@ -130,6 +158,7 @@ mod tests {
             "KEYKEY",
             "correct horse battery staple",
             "pa$$word",
+            "Kx7<%p.$Q9mZ2%>vB",
             "it's#1",
             "$2a$10$N9qo8uLOickgx2ZMRZoMye",
             "/abc/5eKk0Qm9TzL1vXw8YbN3cJ7hGf2aRs6uPo4iEw=",
