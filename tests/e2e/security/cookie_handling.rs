@@ -88,6 +88,21 @@ fn generated_and_rotated_cookies_get_no_warning() {
 }
 
 #[test]
+fn usage_errors_do_not_quote_a_misplaced_cookie() {
+    let (home, key) = (temp_dir(), "c0de".repeat(16));
+    for arguments in [
+        &["check", "--cookie c0dec0de"][..],
+        &["check", "--cookie=", "c0dec0de"],
+        &["check", "--cookie", "=", "c0dec0de"],
+        &["check", "--max-members", &key],
+        &["keys", "revoke", &key],
+    ] {
+        let run = at_home(home.path(), arguments);
+        assert!(run.status == Some(2) && !run.stderr.contains("c0dec0de"), "{arguments:?}: {run}");
+    }
+}
+
+#[test]
 fn child_processes_do_not_inherit_the_cookie() {
     let agent = Spec::named("n1").no_seeds().bind("127.0.0.1:0").start_ready();
     let seen = agent.dir().join("seen");
@@ -155,11 +170,25 @@ mod linux {
     }
 
     #[test]
-    fn cookie_flag_is_neither_in_ps_nor_inherited() {
+    #[ignore = "needs root"]
+    fn cookie_file_that_is_mounted_by_itself_cannot_be_saved() {
         let dir = temp_dir();
-        let seen = dir.path().join("seen");
-        let seed = format!("exec:env >{0}.new && mv {0}.new {0}", seen.display());
+        write_private(&dir.path().join("cookie"), &"c0".repeat(32));
+        let script = "cd $1; mount --bind cookie cookie; export CHISME_RUNTIME_DIR=$1/run
+            $2 agent --sname n1 --connect none --bind 127.0.0.1:0 --cookie-file cookie &
+            trap 'kill $!' EXIT; $2 wait; $2 keys rotate";
+        let mut shell = Command::new("unshare");
+        clean(&mut shell).args(["-m", "sh", "-ec", script, "sh"]).arg(dir.path()).arg(CHISME);
+        let run = Run::of(&mut shell);
+        assert!(run.stderr.contains("nothing was changed: these members cannot save"), "{run}");
+    }
+
+    #[test]
+    fn cookie_flag_is_neither_in_ps_nor_inherited() {
         for flag in [&["--cookie", "-hunter2"][..], &["--cookie=-hunter2"]] {
+            let dir = temp_dir();
+            let seen = dir.path().join("seen");
+            let seed = format!("exec:env >{0}.new && mv {0}.new {0}", seen.display());
             let spec = Spec::plain("n1@chisme.test").args(flag).args(&["--name", "n1@chisme.test"]);
             let agent = spec.seeds(&[&seed]).bind("127.0.0.1:0").start_ready();
             let shown = fs::read_to_string(format!("/proc/{}/cmdline", agent.pid().as_raw_pid()));

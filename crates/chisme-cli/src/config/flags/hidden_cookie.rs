@@ -1,4 +1,5 @@
-//! Takes `--cookie` off the command line, which every user of the host can read.
+//! Takes `--cookie` off the command line, which every user of the host can read, and keeps a
+//! misplaced cookie out of usage errors.
 //!
 //! The program replaces itself with a copy that has the cookie in its environment instead, where
 //! only its own user can read it. That copy treats the cookie as the flag that it was.
@@ -9,6 +10,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use anyhow::Context;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use crate::process::os::own_executable;
 
@@ -49,4 +51,23 @@ fn remove_flag(argv: &mut Vec<OsString>) -> Option<OsString> {
         }
     }
     None
+}
+
+/// Hides the argument that an error quotes, if it may be a cookie.
+pub(super) fn redact(mut error: clap::Error, argv: &[OsString]) -> clap::Error {
+    let has_flag = argv.iter().any(|word| {
+        word.to_string_lossy().split(['=', ' ']).next().is_some_and(|name| name == FLAG)
+    });
+    let is_stray = has_flag && error.kind() == ErrorKind::UnknownArgument;
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue] {
+        let Some(ContextValue::String(quoted)) = error.get(kind) else { continue };
+        let is_flag_name = quoted.starts_with('-') && !quoted.contains(' ');
+        let has_key = quoted.split(|c: char| !c.is_ascii_hexdigit()).any(|word| word.len() == 64);
+        if has_key || (is_stray && !is_flag_name) {
+            error.insert(kind, ContextValue::String("(hidden, as it may be a cookie)".to_owned()));
+            // The tip would quote the argument again.
+            error.remove(ContextKind::Suggested);
+        }
+    }
+    error
 }

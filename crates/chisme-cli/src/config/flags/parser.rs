@@ -33,7 +33,7 @@ pub(crate) fn parse(argv: &[OsString]) -> Result<ArgMatches, clap::Error> {
         argv.remove(position);
         parsed = definition().try_get_matches_from(&argv);
     }
-    parsed.map_err(|error| with_hint(error, &argv, definition()))
+    parsed.map_err(|error| hidden_cookie::redact(with_hint(error, &argv, definition()), &argv))
 }
 
 /// Returns the position of the word `list`, if it follows a command that lists things.
