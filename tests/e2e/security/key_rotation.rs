@@ -375,11 +375,19 @@ fn rotation_stops_if_a_member_that_cannot_save_joins_meanwhile() {
 
 #[test]
 #[ignore = "slow: waits for real timeouts"]
-fn rotation_fails_if_a_member_fails_to_save_a_generated_cookie() {
+fn rotation_is_undone_if_a_member_fails_to_save_a_generated_cookie() {
     let rotating = RotatingAgents::start();
+    let saved = |host| fs::read_to_string(rotating.file(host)).expect("read the file");
     fs::remove_dir_all(rotating.file(3).parent().expect("a folder")).expect("remove the directory");
     let failed = rotating.agents[0].run(&["keys", "rotate"]);
-    assert!(failed.status == Some(1) && failed.stderr.contains("restart: n3@"), "{failed}");
+    assert!(failed.status == Some(1) && failed.stderr.contains("the log of n3@"), "{failed}");
+    assert!((1..=2).all(|host| saved(host).trim_end() == "0d".repeat(32)));
+    assert!(rotating.agents.iter().all(|agent| agent.status()["keys"][1].is_null()));
+
+    write(&rotating.file(3), &"0d".repeat(32));
+    rotating.agents[2].run(&["reload"]).expect_success();
+    rotating.agents[0].run(&["keys", "rotate"]).expect_success();
+    assert!(saved(3) == saved(1) && !saved(3).contains("0d0d0d0d"));
 }
 
 #[test]

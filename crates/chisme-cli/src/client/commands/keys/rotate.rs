@@ -81,10 +81,12 @@ pub(crate) async fn rotate(
     let mut unsaved = seal_until_saved(&rotation.client, &members, &rotation.key).await?;
     unsaved.retain(|name| !rotation.roster.is_skipped(name));
     if file.is_none() && !unsaved.is_empty() {
+        let unsaved = names(&unsaved);
+        complain(&format!("these members have failed to save the new cookie: {unsaved}"));
+        let back = rotation.go_back(&members, &status.name).await;
+        back.with_context(|| format!("cannot go back to the old key ({OWN_COOKIE_ADVICE})"))?;
         bail!(
-            "{}: these members have failed to save the new cookie, and would be locked out after a restart: {} (all keys stay accepted. Their logs say why. Then {OWN_COOKIE_ADVICE})",
-            rotation.key,
-            names(&unsaved)
+            "all members use the old cookie again: remove the cause that the log of {unsaved} names, and retry"
         );
     }
     rotation.until_taken(KeyStep::Only).await?;
@@ -176,6 +178,17 @@ impl Rotation {
                 members = answer?;
             }
         }
+    }
+
+    /// Undoes the switch, so that no member depends on a cookie that it has only in memory.
+    /// `before` has the members' reports from before the switch.
+    async fn go_back(&self, before: &[MemberKeysRow], own: &str) -> anyhow::Result<()> {
+        let own = before.iter().find(|member| member.name == own);
+        let old = own.and_then(|own| own.keys.as_ref()?.first()).context("it is unknown")?;
+        take_step(&self.client, old, KeyStep::Seal).await?;
+        seal_until_saved(&self.client, before, old).await?;
+        self.client.revoke_key(&self.key).await?;
+        Ok(())
     }
 
     /// Sends a step to all members and returns the keys of every expected member.
