@@ -120,11 +120,12 @@ fn status_names_the_members_that_still_send_with_a_replaced_cookie() {
     until("n3 is back", || cluster.agents.iter().all(|agent| agent.view().len() == 2));
 
     write(&cluster.file(1), &"e3".repeat(32));
-    write(&cluster.file(2), &"e3".repeat(32));
     let first = &cluster.agents[0];
+    until("n1 names n2", || has_problem(first, "only the old cookie: n2@chisme.test ("));
+    write(&cluster.file(2), &"e3".repeat(32));
     until("n1 names n3", || has_problem(first, "still send with it: n3@chisme.test ("));
     write(&cluster.file(3), &"e3".repeat(32));
-    until("the problem has ended", || !has_problem(first, "still send with it"));
+    until("the problem has ended", || !has_problem(first, "cookie"));
 }
 
 #[test]

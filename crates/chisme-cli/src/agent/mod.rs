@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 use self::candidacies::Candidacies;
 use self::catalog::answers::Answers;
 use self::catalog::versions::Versions;
+use self::cookies::laggards::Laggards;
 use self::cookies::origins::Origins;
 use self::desired::state::Departure;
 use self::registry::handle::Registry;
@@ -65,8 +66,7 @@ pub(crate) struct AgentState {
     pub(crate) cookie_file: Arc<Mutex<CookieFile>>,
     /// Current problems with the cookie files, for the status report.
     pub(crate) cookie_problems: Mutex<Vec<String>>,
-    /// Names the members that still send with a replaced cookie, for the status report.
-    pub(crate) replaced_cookie_problem: Mutex<Option<String>>,
+    pub(crate) cookie_laggards: Mutex<Laggards>,
     pub(crate) reload: ReloadHandle,
     /// The `--http-token-file`, if configured.
     pub(crate) token_file: Option<TokenFile>,
@@ -107,7 +107,7 @@ impl AgentState {
             origins: Mutex::new(setup.origins),
             cookie_file: setup.cookie_file,
             cookie_problems: Mutex::default(),
-            replaced_cookie_problem: Mutex::default(),
+            cookie_laggards: Mutex::default(),
             reload: setup.reload,
             token_file: setup.token_file,
             refusals: Arc::new(Refusals::new()),

@@ -64,7 +64,7 @@ pub(super) async fn until_stopped(
                 _ = answer.send(reloader.reload(state).await);
                 continue;
             }
-            event = reloader.next_cookie_event(&state.cluster) => {
+            event = reloader.next_cookie_event(state) => {
                 reloader.handle_cookie_event(event, state).await;
                 continue;
             }

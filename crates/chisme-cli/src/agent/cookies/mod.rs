@@ -6,6 +6,7 @@
 //! the old cookie may have leaked.
 
 pub(crate) mod file_versions; // detects that a file has changed
+pub(crate) mod laggards; // the members that hold up a change, for the status
 pub(crate) mod origins; // where the cookies and seeds came from, for the status
 mod replaced; // drops the old cookie after a switch
 pub(crate) mod state; // decides which cookies the node accepts, without I/O

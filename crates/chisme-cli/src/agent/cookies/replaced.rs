@@ -6,13 +6,12 @@ use std::collections::BTreeMap;
 
 use chisme::internal::ClusterExt;
 use chisme::keyring::{KeyId, MemberKeys};
-use chisme::{Cluster, NodeName, Stopped};
+use chisme::{Cluster, DownReason, MemberState, NodeName, Snapshot, Stopped};
 use chisme_proto::KeyRole;
 use tokio::time::{Instant, sleep_until};
 
 use super::timing::{SWITCH_TIMEOUT, poll_interval};
 use crate::api::keys::RESTART_TIME;
-use crate::api::member_names::names;
 
 /// A slow rollout takes hours, so the members are polled this many times less often than during
 /// the wait for a switch.
@@ -23,11 +22,37 @@ const POLL_SLOWDOWN: u32 = 5;
 pub(super) struct ReplacedKeys {
     /// When the agent switched away from each key. There are at most as many as the node accepts.
     replaced_at: BTreeMap<KeyId, Instant>,
-    /// The members that send with one of those keys, and when each last said so.
-    senders: BTreeMap<NodeName, (KeyId, Instant)>,
+    /// The members whose last report says that they send with one of those keys.
+    senders: BTreeMap<NodeName, Sender>,
     /// The keys that the configuration names. They are not dropped.
     configured: Vec<KeyId>,
     next_poll: Option<Instant>,
+}
+
+struct Sender {
+    key: KeyId,
+    /// When a poll first found that the member's process had ended.
+    ended_at: Option<Instant>,
+}
+
+impl Sender {
+    /// Returns whether the member may send again. Dropping its key would then cut it off until its
+    /// own file is replaced, which takes hours in a slow rollout.
+    fn may_return(&mut self, name: &NodeName, snapshot: &Snapshot, now: Instant) -> bool {
+        let mut departed = snapshot.departed().iter();
+        let member = snapshot.member(name).or_else(|| departed.find(|one| one.name == *name));
+        let Some(member) = member else { return false };
+        if member.is_forgotten {
+            return false;
+        }
+        let reason = member.down_cause.as_ref().map(|cause| cause.reason);
+        // A member that is down for any other reason may only be partitioned.
+        if member.state != MemberState::Left && reason != Some(DownReason::ProcessExited) {
+            self.ended_at = None;
+            return true;
+        }
+        now < *self.ended_at.get_or_insert(now) + RESTART_TIME
+    }
 }
 
 impl ReplacedKeys {
@@ -65,23 +90,25 @@ impl ReplacedKeys {
     ) -> Result<(), Stopped> {
         let now = Instant::now();
         // A successful poll includes this node.
-        let mut have_all_answered = !members.is_empty();
+        if members.is_empty() {
+            self.poll_soon(cluster);
+            return Ok(());
+        }
         for member in members {
-            match member.report.and_then(|report| report.keys.first().copied()) {
-                Some(key) => _ = self.senders.insert(member.name, (key, now)),
-                None => have_all_answered = false,
+            if let Some(key) = member.report.and_then(|report| report.keys.first().copied()) {
+                self.senders.insert(member.name, Sender { key, ended_at: None });
             }
         }
         // A key may have been revoked, or have become the primary key again.
         let retired = retired_keys(cluster).await?;
         self.replaced_at.retain(|key, _| retired.contains(key));
-        // A member that restarts during a slow rollout comes back with its old cookie.
-        self.senders.retain(|_, (key, reported_at)| {
-            self.replaced_at.contains_key(key) && now < *reported_at + RESTART_TIME
+        let snapshot = cluster.snapshot();
+        self.senders.retain(|name, sender| {
+            self.replaced_at.contains_key(&sender.key) && sender.may_return(name, &snapshot, now)
         });
 
         for key in retired {
-            if have_all_answered && self.has_ended(key, now) {
+            if self.has_ended(key, now) {
                 cluster.keyring().discard(key).await?;
                 self.replaced_at.remove(&key);
                 tracing::info!("key {key} was replaced, and is no longer accepted");
@@ -96,16 +123,9 @@ impl ReplacedKeys {
         Ok(())
     }
 
-    /// Names the members that keep a replaced cookie in use.
-    pub(super) fn problem(&self) -> Option<String> {
-        if self.senders.is_empty() {
-            return None;
-        }
-        let senders: Vec<String> = self.senders.keys().map(NodeName::to_string).collect();
-        Some(format!(
-            "the replaced cookie stays valid, because these members still send with it: {} (give them the new cookie)",
-            names(&senders)
-        ))
+    /// Returns the names of the members that keep a replaced cookie in use.
+    pub(super) fn senders(&self) -> Vec<String> {
+        self.senders.keys().map(NodeName::to_string).collect()
     }
 
     fn has_ended(&self, key: KeyId, now: Instant) -> bool {
@@ -118,7 +138,7 @@ impl ReplacedKeys {
         if self.configured.contains(&key) {
             return false;
         }
-        self.senders.values().all(|(sent_with, _)| *sent_with != key)
+        self.senders.values().all(|sender| sender.key != key)
     }
 
     fn poll_soon(&mut self, cluster: &Cluster) {
@@ -197,7 +217,7 @@ mod tests {
         rollout.finish().await;
         assert!(rollout.accepts_old_after(179).await);
         assert!(!rollout.accepts_old_after(7).await);
-        assert_eq!((rollout.replaced.problem(), rollout.replaced.next_poll), (None, None));
+        assert_eq!(rollout.replaced.next_poll, None);
 
         rollout.a.keyring().set_accepted(vec![old()]).await.expect("accept the old cookie");
         rollout.b.keyring().set_cookie(old(), Vec::new()).await.expect("switch back");
@@ -208,7 +228,7 @@ mod tests {
     async fn slow_rollout_names_the_member_and_survives_its_restart() {
         let mut rollout = Rollout::begin().await;
         assert!(rollout.accepts_old_after(3_600).await);
-        assert!(rollout.replaced.problem().is_some_and(|text| text.contains("it: b@h (")));
+        assert_eq!(rollout.replaced.senders(), ["b@h"]);
 
         rollout.b.leave().await;
         assert!(rollout.accepts_old_after(50).await);
@@ -217,7 +237,7 @@ mod tests {
 
         rollout.finish().await;
         assert!(!rollout.accepts_old_after(7).await);
-        assert_eq!(rollout.replaced.problem(), None);
+        assert!(rollout.replaced.senders().is_empty());
     }
 
     #[tokio::test(start_paused = true)]
@@ -232,12 +252,37 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn member_that_does_not_answer_may_still_send_with_the_old_cookie() {
+    async fn slow_rollout_survives_a_partition_until_the_member_is_forgotten() {
+        let mut rollout = Rollout::begin().await;
+        assert!(rollout.accepts_old_after(200).await);
+        rollout.network.partition(&["a"], &["b"]);
+        assert!(rollout.accepts_old_after(600).await);
+        rollout.network.heal();
+        rollout.a.wait_for_members(2, Duration::from_secs(60)).await.expect("b rejoins");
+
+        rollout.network.power_off("b");
+        assert!(rollout.accepts_old_after(600).await);
+        rollout.a.forget("b@h").await.expect("b is down");
+        assert!(!rollout.accepts_old_after(7).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn member_whose_process_has_ended_counts_for_a_minute() {
+        let mut rollout = Rollout::begin().await;
+        assert!(rollout.accepts_old_after(200).await);
+        rollout.network.kill("b");
+        assert!(rollout.accepts_old_after(59).await);
+        assert!(!rollout.accepts_old_after(12).await);
+    }
+
+    /// The protocol lets a minimal member ignore Keys datagrams.
+    #[tokio::test(start_paused = true)]
+    async fn member_that_has_never_reported_does_not_keep_the_cookie_valid() {
         let mut rollout = Rollout::begin().await;
         sleep(SWITCH_TIMEOUT).await;
         let silent = chisme_proto::unanswered_keys(rollout.b.name().clone());
         rollout.replaced.handle_poll(vec![silent], &rollout.a).await.expect("the node runs");
-        assert!(rollout.accepts_old_after(0).await);
+        assert!(!rollout.accepts_old_after(0).await);
     }
 
     #[tokio::test(start_paused = true)]

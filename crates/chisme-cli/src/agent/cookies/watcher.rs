@@ -14,6 +14,7 @@ use super::replaced::ReplacedKeys;
 use super::state::{CookieState, NodeKey, Reading};
 use super::timing::{SWITCH_TIMEOUT, poll_interval};
 use crate::agent::AgentState;
+use crate::api::member_names::names;
 use crate::config::cookie::read::from_file;
 use crate::config::settings::Settings;
 
@@ -67,7 +68,7 @@ impl CookieWatcher {
     }
 
     /// Waits for the next event. Cancel safe.
-    pub(crate) async fn next_event(&self, settings: &Settings, cluster: &Cluster) -> CookieEvent {
+    pub(crate) async fn next_event(&self, settings: &Settings, agent: &AgentState) -> CookieEvent {
         let changed = async {
             let mut changes = self.dir_changes.subscribe();
             while !self.have_files_changed(settings) {
@@ -81,12 +82,12 @@ impl CookieWatcher {
         tokio::select! {
             () = changed => {}
             () = sleep_until(self.read_at + RETRY_INTERVAL), if has_problems => {}
-            members = self.replaced.poll(cluster) => {
+            members = self.replaced.poll(&agent.cluster) => {
                 if !self.have_files_changed(settings) {
                     return CookieEvent::KeysPolled(members);
                 }
             }
-            () = self.members_ready(cluster) => {
+            () = self.members_ready(agent) => {
                 if !self.have_files_changed(settings) {
                     return CookieEvent::MembersReady;
                 }
@@ -120,7 +121,7 @@ impl CookieWatcher {
             CookieEvent::MembersReady => self.state.clone().switched(),
             CookieEvent::KeysPolled(members) => {
                 self.replaced.handle_poll(members, &agent.cluster).await?;
-                *agent.replaced_cookie_problem.lock() = self.replaced.problem();
+                agent.cookie_laggards.lock().sending_with_old = self.replaced.senders();
                 return Ok(());
             }
         };
@@ -208,6 +209,7 @@ impl CookieWatcher {
         self.log_changes(&next, &agent.cluster).await;
         if next.pending != self.state.pending {
             self.pending_since = Instant::now();
+            agent.cookie_laggards.lock().lacking_new.clear();
         }
         self.state = next;
         Ok(has_changed)
@@ -241,10 +243,10 @@ impl CookieWatcher {
 
     /// Waits until the pending cookie can be promoted to primary. Never completes if no cookie is
     /// pending.
-    async fn members_ready(&self, cluster: &Cluster) {
+    async fn members_ready(&self, agent: &AgentState) {
         match &self.state.pending {
             Some(pending) => {
-                until_accepted(cluster, &pending.cookie, self.pending_since + SWITCH_TIMEOUT).await;
+                until_accepted(agent, &pending.cookie, self.pending_since + SWITCH_TIMEOUT).await;
             }
             None => std::future::pending().await,
         }
@@ -257,8 +259,9 @@ async fn seals_with(cluster: &Cluster, cookie: &Cookie) -> Result<bool, Stopped>
 }
 
 /// Waits until all live members accept `cookie`, the cookie is revoked on this node, or the
-/// deadline passes.
-async fn until_accepted(cluster: &Cluster, cookie: &Cookie, deadline: Instant) {
+/// deadline passes. Meanwhile, the status names the members that lack it.
+async fn until_accepted(agent: &AgentState, cookie: &Cookie, deadline: Instant) {
+    let cluster = &agent.cluster;
     let key = cluster.keyring().id_of(cookie.clone()).await;
     loop {
         let members = cluster.unchecked_keyring().list().await.unwrap_or_default();
@@ -266,18 +269,21 @@ async fn until_accepted(cluster: &Cluster, cookie: &Cookie, deadline: Instant) {
         if own.is_some_and(|own| !accepts(own, key)) {
             return;
         }
-        let lacking = members.iter().find(|member| !accepts(member, key));
-        match lacking {
-            None if !members.is_empty() => return,
-            _ if Instant::now() < deadline => {}
-            None => return,
-            Some(member) => {
-                return tracing::warn!(
-                    "{} still does not accept key {key}, and will lose contact: give it the new cookie",
-                    member.name
-                );
-            }
+        let mut lacking = Vec::new();
+        for member in members.iter().filter(|member| !accepts(member, key)) {
+            lacking.push(member.name.to_string());
         }
+        let is_late = Instant::now() >= deadline;
+        if lacking.is_empty() && (is_late || !members.is_empty()) {
+            return;
+        }
+        if is_late {
+            return tracing::warn!(
+                "these members still do not accept key {key}, and will lose contact until they get the new cookie: {}",
+                names(&lacking)
+            );
+        }
+        agent.cookie_laggards.lock().lacking_new = lacking;
         sleep(poll_interval(members.len())).await;
     }
 }

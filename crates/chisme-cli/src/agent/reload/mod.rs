@@ -4,7 +4,6 @@
 pub(crate) mod handle; // how the API asks for a reload
 
 use anyhow::bail;
-use chisme::Cluster;
 use chisme::internal::ClusterExt;
 
 use self::handle::Outcome;
@@ -32,8 +31,8 @@ impl Reloader {
     }
 
     /// Waits for an event that may require changing the node's cookies. Cancel safe.
-    pub(crate) async fn next_cookie_event(&self, cluster: &Cluster) -> CookieEvent {
-        self.cookies.next_event(&self.settings, cluster).await
+    pub(crate) async fn next_cookie_event(&self, state: &AgentState) -> CookieEvent {
+        self.cookies.next_event(&self.settings, state).await
     }
 
     /// Applies the result of [`next_cookie_event`](Self::next_cookie_event).

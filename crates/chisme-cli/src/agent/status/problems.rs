@@ -34,7 +34,7 @@ pub(super) async fn list(
     problems.extend(agent.reload.problems());
     problems.extend(agent.registry.problems());
     problems.extend(agent.origins.lock().unsaved_cookie(status));
-    problems.extend(agent.replaced_cookie_problem.lock().clone());
+    problems.extend(agent.cookie_laggards.lock().problems());
     problems.extend(agent.cookie_problems.lock().clone());
     if let Some(file) = &agent.token_file {
         problems.extend(file.read().await.problems.clone());
