@@ -173,7 +173,11 @@ fn token_file_applies_at_once_and_fails_closed() {
     }
     fs::remove_file(&protected.file).expect("remove the file");
     assert_eq!([protected.write_with(""), protected.write_with(SECOND_TOKEN)], [403, 403]);
-    assert!(problems().contains("all writes on --http are refused"), "{}", problems());
+    assert!(
+        problems().contains("all writes and subscriptions on --http are refused"),
+        "{}",
+        problems()
+    );
     assert_eq!(protected.api.get("/ready").status, 200);
 
     write(&protected.file, TOKEN);

@@ -56,7 +56,8 @@ impl Tokens {
     /// Returns an empty token set for a file that could not be read. The reason, `why`, is recorded
     /// in `problems`.
     pub(crate) fn unreadable(path: &Path, why: &str) -> Self {
-        let problem = format!("{}: {why}; all writes on --http are refused", name_of(path));
+        let problem =
+            format!("{}: {why}; all writes and subscriptions on --http are refused", name_of(path));
         Self { digests: Vec::new(), problems: vec![problem] }
     }
 
@@ -79,7 +80,7 @@ impl Tokens {
         }
         if tokens.digests.is_empty() {
             tokens.problems.push(format!(
-                "{name} has no valid token, so all writes on --http are refused: generate one with `openssl rand -hex 32`"
+                "{name} has no valid token, so all writes and subscriptions on --http are refused: generate one with `openssl rand -hex 32`"
             ));
         }
         tokens
