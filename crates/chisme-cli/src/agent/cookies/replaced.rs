@@ -288,9 +288,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn cookie_stays_while_the_configuration_names_it() {
         let mut rollout = Rollout::begin().await;
-        rollout.finish().await;
         let key = rollout.a.keyring().id_of(old()).await;
         rollout.replaced.set_configured(vec![key], &rollout.a);
+        assert!(rollout.accepts_old_after(200).await);
+        rollout.finish().await;
         assert!(rollout.accepts_old_after(3_600).await);
         rollout.replaced.set_configured(Vec::new(), &rollout.a);
         assert!(!rollout.accepts_old_after(7).await);
