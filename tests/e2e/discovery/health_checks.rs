@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::fixtures::{AgentFixture, health, put, resolve};
 use crate::harness::http::{Api, agent};
-use crate::harness::{Dns, Loopback, until};
+use crate::harness::{Dns, Loopback, Spec, until};
 
 /// A web server that records its requests. `/status/N` responds with status N, `/redirect/N/URL`
 /// redirects to URL with status N, and any other path responds with [`WebServer::status`].
@@ -103,6 +103,28 @@ fn http_check_fails_while_the_body_stalls() {
     read_request(&stream);
     _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nall");
     expect_status(&api, "web", "starting", "500ms");
+}
+
+#[test]
+fn timeout_of_zero_is_refused_everywhere() {
+    let fixture = AgentFixture::new();
+    let agent = fixture.start(&[]);
+    for command in [
+        "services register web --port 80 --check port --check-timeout 0s",
+        "run --service web:80 --check port --check-timeout 0ms -- true",
+        "run --service web:80 --leader job --allow-split-brain --start-timeout 0s -- true",
+    ] {
+        agent.run(&command.split(' ').collect::<Vec<_>>()).expect_refused(&["always expire"]);
+    }
+    let offer = json!({ "port": 80, "check": { "target": "port", "timeout": "0s" } });
+    let answer = Api::of(fixture.path()).send("PUT", "/v1/services/web", "", &offer.to_string());
+    assert!(answer.status == 422 && answer.body.contains("always expire"), "{answer:?}");
+
+    let config = fixture.path().join("agent.toml");
+    let text = "[[service]]\nname = 'web'\nport = 80\ncheck = { target = 'port', timeout = '0s' }";
+    fs::write(&config, text).expect("write the file");
+    let spec = Spec::named("n2").args(&["--config", config.to_str().expect("valid UTF-8")]);
+    spec.run().expect_refused(&["always expire"]);
 }
 
 #[test]

@@ -55,7 +55,7 @@ pub(crate) struct CheckPlan {
     pub(crate) interval: Duration,
     /// How long a check may take before it fails. By default, a check that takes longer than the
     /// interval (at least 1s, at most 10s) only marks the service as slow, and fails when it has
-    /// had no answer for the agent's `max_freeze`.
+    /// had no answer for the agent's `max_freeze`. Must not be zero.
     #[serde(
         default,
         with = "super::formats::duration::optional",
@@ -132,9 +132,12 @@ impl CheckPlan {
             && self.body == other.body
     }
 
-    /// Fails if a non-HTTP check specifies a method, headers or a body, or if a check other than
-    /// `port` is quiet.
+    /// Fails if the timeout is zero, if a non-HTTP check specifies a method, headers or a body, or
+    /// if a check other than `port` is quiet.
     pub(crate) fn validate(&self) -> Result<(), ParseCheckError> {
+        if self.timeout == Some(Duration::ZERO) {
+            return Err(ParseCheckError::ZeroTimeout);
+        }
         let has_request = self.method.is_some() || !self.headers.is_empty() || self.body.is_some();
         if has_request && !matches!(self.target, CheckTarget::Http(_)) {
             return Err(ParseCheckError::NotHttp);
@@ -161,6 +164,8 @@ pub(crate) enum ParseCheckError {
     NotHttp,
     #[error("only a `port` check can be quiet")]
     NotPort,
+    #[error("a check timeout of 0s would always expire: give a longer one, or omit it")]
+    ZeroTimeout,
 }
 
 impl FromStr for CheckTarget {

@@ -34,7 +34,7 @@ pub(crate) struct RunArgs {
     pub(crate) lease: Option<Duration>,
     /// How long a leader's service may take to pass its health check before the next candidate
     /// takes over. [default: 5m]
-    #[arg(long, value_name = "TIME", requires_all = ["leader", "service"], value_parser = values::duration)]
+    #[arg(long, value_name = "TIME", requires_all = ["leader", "service"], value_parser = values::timeout)]
     pub(crate) start_timeout: Option<Duration>,
     /// How long a leader's program may take to exit after SIGTERM before it is killed and the next
     /// candidate takes over.

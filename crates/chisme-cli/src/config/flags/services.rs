@@ -129,7 +129,7 @@ pub(crate) struct CheckArgs {
     ///
     /// By default, a check that takes longer than --interval (at least 1s, at most 10s) only marks
     /// the instance as slow, and fails when it has had no answer for the agent's --max-freeze.
-    #[arg(long, value_name = "TIME", requires = "check", value_parser = values::duration)]
+    #[arg(long, value_name = "TIME", requires = "check", value_parser = values::timeout)]
     check_timeout: Option<Duration>,
     /// Skip certificate verification in https checks. By default the certificate must be trusted by
     /// the system or by the agent's $SSL_CERT_FILE.

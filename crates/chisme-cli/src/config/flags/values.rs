@@ -57,6 +57,15 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
     parse_duration(text).map_err(|_| "expected a duration, such as 72h or 30m".to_owned())
 }
 
+/// Parses a time limit. Zero means "no limit" in many tools, but here it would always be exceeded.
+pub(super) fn timeout(text: &str) -> Result<Duration, String> {
+    let timeout = duration(text)?;
+    if timeout.is_zero() {
+        return Err("a timeout of 0s would always expire: give a longer one, or omit it".to_owned());
+    }
+    Ok(timeout)
+}
+
 pub(super) fn down_after(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
         Ok(time) if Detector::new(time, None).is_ok() => Ok(time),

@@ -1,5 +1,7 @@
 //! Lists leaders and lets client programs run as candidates in leader elections.
 
+use std::time::Duration;
+
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -10,7 +12,7 @@ use crate::agent::catalog;
 use crate::api::leaders::{CANDIDACY_PROTOCOL, CandidacyRequest, Job};
 #[cfg(test)]
 use crate::api::status::Problem;
-use crate::http::errors::problem;
+use crate::http::errors::{invalid, problem};
 use crate::http::extract::{HandlerState, JsonBody};
 #[cfg(test)]
 use crate::http::openapi::responses::{Forbidden, Malformed, Unavailable};
@@ -62,6 +64,9 @@ pub(crate) async fn candidacy(
         let error = format!("a candidacy needs the header Upgrade: {CANDIDACY_PROTOCOL}");
         return (protocol, problem(StatusCode::UPGRADE_REQUIRED, error)).into_response();
     };
+    if request.start_timeout == Some(Duration::ZERO) {
+        return invalid("a start_timeout of 0s would always expire: give a longer one, or omit it");
+    }
     tokio::spawn(async move {
         let served = match upgraded_socket(upgrade).await {
             Ok(socket) => shared.agent.candidacies.serve(&job, request, socket).await,
