@@ -1,13 +1,12 @@
 //! Parses the command line and dispatches to the subcommand.
 
 use std::ffi::OsString;
-use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
 use chisme::ServiceStatus;
-use chisme_terminal::{complain, exit_code, out};
+use chisme_terminal::{complain, complain_lines, describe_failure, exit_code, out};
 use clap::FromArgMatches;
 use tracing::Level;
 
@@ -18,7 +17,6 @@ use crate::client::commands::{
     watch,
 };
 use crate::client::connection::{exit_status, find_agent};
-use crate::client::stdio::flush_notices;
 use crate::config::cookie::generate::{generate, random_line};
 use crate::config::flags::{
     self, Cli, Command, KeysCommand, MaintenanceCommand, ServicesCommand, TagsCommand, Target,
@@ -26,7 +24,7 @@ use crate::config::flags::{
 use crate::config::settings::origin::Sources;
 use crate::demo;
 use crate::lifecycle::{check_config, start};
-use crate::logging::journal;
+use crate::logging::notices::{flush_notices, notice, prefix};
 use crate::process::pid1;
 use crate::process::supervisor::{self, Program};
 
@@ -53,13 +51,26 @@ pub fn main() -> ExitCode {
     {
         return status;
     }
-    let ended = dispatch(command, &target, &argv);
-    flush_notices();
-    if ended.is_err() && journal::has_stderr() {
-        // Begin the line that `exit_code` completes.
-        _ = std::io::stderr().write_all(journal::prefix(Level::ERROR).as_bytes());
+    // A process that waits to print its error keeps its job, and its service manager waits too.
+    let must_not_wait =
+        matches!(command, Command::Agent(_) | Command::Run(_) | Command::Supervise { .. });
+    let error = match dispatch(command, &target, &argv) {
+        Ok(code) => {
+            flush_notices();
+            return code;
+        }
+        Err(error) => error,
+    };
+    let (message, code) = describe_failure(&error);
+    let message = format!("{}{message}", prefix(Level::ERROR));
+    if must_not_wait {
+        message.lines().for_each(notice);
+        flush_notices();
+    } else {
+        flush_notices();
+        complain_lines(&message);
     }
-    exit_code(ended)
+    code
 }
 
 fn dispatch(command: Command, target: &Target, argv: &[OsString]) -> anyhow::Result<ExitCode> {

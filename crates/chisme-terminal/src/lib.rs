@@ -21,4 +21,4 @@ pub use duration::{DurationError, parse_duration};
 pub use escape::{escape_controls, escape_output};
 pub use output::{complain, complain_lines, out, out_if_read, out_line};
 pub use table::{Cell, Colour, Table, stderr_has_colours, stdout_has_colours, stdout_is_live};
-pub use usage::{UsageError, exit_code, io_message, with_causes};
+pub use usage::{UsageError, describe_failure, exit_code, io_message, with_causes};

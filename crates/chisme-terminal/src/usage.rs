@@ -45,14 +45,21 @@ pub fn with_causes(error: &dyn std::error::Error) -> String {
 /// Converts a command's result to an exit status, printing any error to stderr. A usage error gives
 /// status 2; any other error gives 1.
 pub fn exit_code(ended: anyhow::Result<ExitCode>) -> ExitCode {
-    let error = match ended {
-        Ok(code) => return code,
-        Err(error) => error,
-    };
-    complain_lines(&format!("error: {}", with_causes(error.as_ref())));
-    if error.chain().any(|cause| cause.is::<UsageError>()) {
-        ExitCode::from(EXIT_USAGE)
-    } else {
-        ExitCode::FAILURE
+    match ended {
+        Ok(code) => code,
+        Err(error) => {
+            let (message, code) = describe_failure(&error);
+            complain_lines(&message);
+            code
+        }
     }
+}
+
+/// Returns the message and the exit status that [`exit_code`] gives for `error`.
+pub fn describe_failure(error: &anyhow::Error) -> (String, ExitCode) {
+    let message = format!("error: {}", with_causes(error.as_ref()));
+    if error.chain().any(|cause| cause.is::<UsageError>()) {
+        return (message, ExitCode::from(EXIT_USAGE));
+    }
+    (message, ExitCode::FAILURE)
 }

@@ -74,6 +74,16 @@ fn full_stderr_does_not_delay_the_program() {
         .expect("started");
 }
 
+#[test]
+fn leader_whose_program_cannot_start_gives_up_its_job_although_stderr_is_full() {
+    let loopback = Loopback::new();
+    let agent = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
+    let (_reader, stderr) = full_pipe();
+    let arguments = ["run", "--leader", "job", "--allow-split-brain", "--", "/nonexistent"];
+    let mut run = Program::start_with_stderr(&mut command(agent.dir(), &arguments), stderr.into());
+    assert_eq!(run.expect_end(), Some(1));
+}
+
 /// The loopback address makes the command print a note before it holds the service.
 #[test]
 fn full_stderr_does_not_stop_a_held_service_from_being_renewed() {

@@ -10,10 +10,10 @@ use tokio::time::{sleep, timeout};
 
 use super::connection::{AGENT_STOPPED, Client, UpgradedStream, find_agent};
 use super::startup::{POLL_INTERVAL, Startup};
-use super::stdio::notice;
 use crate::api::json_lines::JsonLines;
 use crate::api::leaders::{Action, CandidacyRequest, Role};
 use crate::config::flags::Target;
+use crate::logging::notices::notice;
 use crate::process::deadline::Deadline;
 
 /// The reason reported when a term expires without being renewed.

@@ -11,9 +11,9 @@ use tokio::time::{sleep, timeout};
 
 use super::connection::{Client, ClientError, exit_status, find_agent};
 use super::startup::{POLL_INTERVAL, Startup};
-use super::stdio::{notice, warn};
 use crate::api::services::{ServiceSpec, StatusChange};
 use crate::config::flags::Target;
+use crate::logging::notices::{notice, warn};
 use crate::runtime_dir::ended_leases;
 
 /// If the command does not renew its lease within this time, the service gets no more requests.

@@ -1,43 +1,10 @@
-//! Protects long-running commands from a blocked stderr and a closed stdout.
+//! Lets a streaming command notice that its stdout was closed.
 
 use std::io;
-use std::sync::LazyLock;
 
-use chisme_terminal::{complain, escape_controls};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use tokio::sync::oneshot;
-use tracing::Level;
-
-use crate::logging::journal;
-use crate::logging::log_writer::{FLUSH_TIMEOUT, LogWriter};
-
-/// The queue for stderr. Its thread starts with the first message.
-static STDERR: LazyLock<io::Result<LogWriter>> =
-    LazyLock::new(|| LogWriter::to("stderr", io::stderr()));
-
-/// Prints a message to stderr without blocking, so that a full pipe cannot delay a lease renewal or
-/// the shutdown of a program. It blocks only if the queue's thread could not be started.
-pub(super) fn notice(message: &str) {
-    match &*STDERR {
-        Ok(stderr) => stderr.send(format!("{}\n", escape_controls(message)).into_bytes()),
-        Err(_) => complain(message),
-    }
-}
-
-/// Like [`notice`], but the journal files the message as a warning.
-pub(super) fn warn(message: &str) {
-    let prefix = if journal::has_stderr() { journal::prefix(Level::WARN) } else { "" };
-    notice(&format!("{prefix}{message}"));
-}
-
-/// Waits up to [`FLUSH_TIMEOUT`] for the queued messages to be printed. Call it before the process
-/// exits, or the last messages may be lost.
-pub(crate) fn flush_notices() {
-    if let Some(Ok(stderr)) = LazyLock::get(&STDERR) {
-        stderr.flush(FLUSH_TIMEOUT);
-    }
-}
 
 /// Waits until the reader of stdout closes the pipe, so that an idle streaming command can exit.
 /// Never completes if a closed pipe cannot be detected.

@@ -2,6 +2,7 @@
 
 pub(crate) mod journal;
 pub(crate) mod log_writer;
+pub(crate) mod notices;
 
 use anyhow::Context;
 use tracing::level_filters::LevelFilter;

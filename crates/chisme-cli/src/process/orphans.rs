@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use chisme_terminal::complain;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 
 use super::os;
+use crate::logging::notices::notice;
 
 /// How long a killed process may take to exit before the user is told.
 const SURVIVOR_WARNING_DELAY: Duration = Duration::from_secs(1);
@@ -120,7 +120,7 @@ pub(crate) fn kill_until_gone(
             return Err(survivors);
         }
         if !has_warned && start.elapsed() >= SURVIVOR_WARNING_DELAY {
-            complain(&survivors.to_string());
+            notice(&survivors.to_string());
             has_warned = true;
         }
         sleep(if has_warned { SURVIVOR_POLL_INTERVAL } else { REAP_INTERVAL });

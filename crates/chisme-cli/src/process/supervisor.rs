@@ -25,7 +25,7 @@ use std::thread::{sleep, spawn};
 use std::time::Duration;
 
 use anyhow::Context;
-use chisme_terminal::{UsageError, complain};
+use chisme_terminal::UsageError;
 use rustix::process::{Pid, Signal, getppid, kill_process};
 use rustix::termios::tcgetpgrp;
 use signal_hook::iterator::SignalsInfo;
@@ -35,6 +35,7 @@ use super::deadline::DeadlineReceiver;
 use super::orphans::{GiveUp, Orphans, kill_until_gone};
 use super::os::{self, ignores_hangup, process_group};
 use super::pid1::wait_for;
+use crate::logging::notices::notice;
 
 /// The signals that `chisme run` forwards to the program.
 const FORWARDED_SIGNALS: [Signal; 6] =
@@ -167,7 +168,7 @@ pub(crate) fn supervise(
         _ = orphans.terminate(&groups, KILL_TIMEOUT);
     }
     if is_in_background {
-        complain(
+        notice(
             "the program has moved to the background, where `chisme run` cannot supervise it: run it in the foreground",
         );
     }

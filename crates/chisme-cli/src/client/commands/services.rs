@@ -15,10 +15,11 @@ use crate::client::connection::{
 };
 use crate::client::lease::{LEASE_TTL, Registration, validate};
 use crate::client::requests::ServiceRow;
-use crate::client::stdio::{notice, stdout_closed};
+use crate::client::stdio::stdout_closed;
 use crate::client::tables::service_table;
 use crate::config::flags::{RegisterArgs, Target};
 use crate::dns;
+use crate::logging::notices::notice;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const EXPIRY_POLL_INTERVAL: Duration = Duration::from_secs(1);

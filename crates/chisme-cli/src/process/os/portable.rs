@@ -8,13 +8,14 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use chisme_terminal::complain;
 use rustix::process::{
     Pid, Resource, Rlimit, Signal, getpgrp, getpid, getppid, kill_process, kill_process_group,
     setrlimit,
 };
 use signal_hook::low_level::siginfo::Origin;
 use socket2::SockRef;
+
+use crate::logging::notices::notice;
 
 /// The largest UDP payload on loopback. macOS refuses datagrams over 9,216 bytes.
 pub(crate) const MAX_LOOPBACK_DATAGRAM: usize = 8_192;
@@ -170,7 +171,7 @@ fn processes() -> Vec<Process> {
     match run_ps() {
         Ok(table) => table.lines().filter_map(parse_row).collect(),
         Err(error) => {
-            complain(&format!("cannot run /bin/ps to find the processes of the program: {error}"));
+            notice(&format!("cannot run /bin/ps to find the processes of the program: {error}"));
             Vec::new()
         }
     }
