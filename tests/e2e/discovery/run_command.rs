@@ -48,6 +48,23 @@ fn upgrade_on_a_shared_port_keeps_the_service_registered() {
     assert!(fixture.has(&[]));
 }
 
+#[test]
+fn program_is_drained_right_after_its_predecessor_was_killed() {
+    let fixture = AgentFixture::new();
+    let _agent = fixture.start(&[]);
+    let version = |version: &str| {
+        let run = ["run", "--service", "web:80", "--version", version, "--drain", "1h"];
+        let rest = ["--check", "exec:true", "--", "sleep", "600"];
+        let program = start(fixture.path(), &[run.as_slice(), &rest].concat());
+        until("the service runs", || fixture.has(&[&format!("web running {version}")]));
+        program
+    };
+    version("1").signal(Signal::KILL);
+    let restarted = version("2");
+    restarted.signal(Signal::TERM);
+    until("the service drains", || fixture.has(&["web draining 2"]));
+}
+
 /// A server that, on SIGTERM, prints whether its service is already draining.
 const REPORTS_SIGNALS: &str = "
 import signal, socket, sys, time

@@ -82,6 +82,15 @@ pub(crate) struct Supervisor {
     pub(crate) job: Option<String>,
 }
 
+impl Supervisor {
+    /// How often a supervisor renews its lease.
+    pub(crate) const RENEW_INTERVAL: Duration = Duration::from_secs(3);
+
+    /// A supervisor that has been silent for this long has missed a renewal, and was probably
+    /// killed.
+    pub(crate) const MAX_SILENCE: Duration = Duration::from_secs(4);
+}
+
 const fn running() -> ServiceStatus {
     ServiceStatus::Running
 }

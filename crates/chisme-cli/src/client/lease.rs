@@ -7,18 +7,20 @@ use std::time::Duration;
 use chisme::{Service, ServiceStatus};
 use chisme_proto::Record;
 use chisme_terminal::UsageError;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::{Client, ClientError, exit_status, find_agent};
 use super::startup::{POLL_INTERVAL, Startup};
-use crate::api::services::{ServiceSpec, StatusChange};
+use crate::api::services::{ServiceSpec, StatusChange, Supervisor};
 use crate::config::flags::Target;
 use crate::logging::notices::{notice, warn};
 use crate::runtime_dir::ended_leases;
 
 /// If the command does not renew its lease within this time, the service gets no more requests.
 pub(super) const LEASE_TTL: Duration = Duration::from_secs(10);
-const RENEW_INTERVAL: Duration = Duration::from_secs(3);
+
+/// How often a drain is requested while another lease stands in its way.
+const DRAIN_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The timeout for drain and deregistration requests during shutdown.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -44,12 +46,31 @@ pub(super) struct Registration<'a> {
     /// other agents have since started on this host.
     agent: RefCell<Option<(Client, String)>>,
     dns_ttl: Cell<Duration>,
+    created: Instant,
+}
+
+/// The outcome of a request to drain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Drain {
+    Started,
+    /// Another lease exists, which may be that of a predecessor that was killed.
+    Undecided,
+    /// The agent is unreachable, or another program keeps the service registered.
+    Skipped,
 }
 
 impl<'a> Registration<'a> {
     pub(super) fn new(name: &'a str, spec: &'a ServiceSpec, target: &'a Target) -> Self {
         let holder = format!("{:016x}", rand::random::<u64>());
-        Self { name, spec, target, holder, agent: RefCell::default(), dns_ttl: Cell::default() }
+        Self {
+            name,
+            spec,
+            target,
+            holder,
+            agent: RefCell::default(),
+            dns_ttl: Cell::default(),
+            created: Instant::now(),
+        }
     }
 
     /// Registers the service and renews its lease forever. Keeps retrying if no agent is running.
@@ -68,7 +89,7 @@ impl<'a> Registration<'a> {
                 }
                 printed_problem = problem;
             }
-            sleep(RENEW_INTERVAL).await;
+            sleep(Supervisor::RENEW_INTERVAL).await;
         }
     }
 
@@ -128,16 +149,31 @@ impl<'a> Registration<'a> {
         self.agent.borrow().as_ref().map(|(agent, _)| agent.clone())
     }
 
-    /// Marks the service as draining. Returns false if the agent is unreachable or refuses, for
-    /// example because another program also holds a lease.
-    pub(super) async fn drain(&self) -> bool {
-        let Some(agent) = self.agent() else { return false };
+    /// Marks the service as draining, unless another program also holds a lease.
+    pub(super) async fn drain(&self) -> Drain {
+        let Some(agent) = self.agent() else { return Drain::Skipped };
+        // After this time, a predecessor has either renewed its lease or become overdue.
+        let is_new = self.created.elapsed() < Supervisor::MAX_SILENCE;
         let change = StatusChange { status: ServiceStatus::Draining, until_restart: false };
         let drained = agent.set_status(self.name, &change, Some(&self.holder));
-        // Treat a timeout or a failed save as success, because the agent applies the drain before
-        // writing to disk.
-        let answer = timeout(DEREGISTER_TIMEOUT, drained).await;
-        matches!(answer, Ok(Ok(()) | Err(ClientError::NotSaved(_))) | Err(_))
+        match timeout(DEREGISTER_TIMEOUT, drained).await {
+            // Treat a timeout or a failed save as success, because the agent applies the drain
+            // before writing to disk.
+            Ok(Ok(()) | Err(ClientError::NotSaved(_))) | Err(_) => Drain::Started,
+            Ok(Err(ClientError::Refused(_))) if is_new => Drain::Undecided,
+            Ok(Err(_)) => Drain::Skipped,
+        }
+    }
+
+    /// Repeats [`drain`](Self::drain) until its outcome is decided.
+    pub(super) async fn retry_drain(&self) -> Drain {
+        loop {
+            sleep(DRAIN_RETRY_INTERVAL).await;
+            let drain = self.drain().await;
+            if drain != Drain::Undecided {
+                return drain;
+            }
+        }
     }
 
     /// Leaves the service listed as failing, unless another program keeps it registered.

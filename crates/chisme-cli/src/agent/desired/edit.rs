@@ -43,6 +43,9 @@ impl DesiredState {
                 self.register_with_checks(service, checks, others, step);
             }
             Change::SetStatus { id, status, lifetime, holder } => {
+                if let Some(holder) = &holder {
+                    self.entry(&id).drop_overdue_leases(holder, step.now);
+                }
                 self.set_status(&id, status, lifetime, holder.as_deref())?;
             }
             Change::Deregister { id, holder } => self.deregister(&id, holder.as_deref())?,

@@ -229,6 +229,12 @@ impl LocalService {
         Ok(step.revision)
     }
 
+    /// Drops the leases of other supervisors that have missed a renewal, because their programs
+    /// cannot take over the requests of `holder`. A supervisor that was only late registers again.
+    pub(super) fn drop_overdue_leases(&mut self, holder: &str, now: RunTime) {
+        self.registrations.retain(|one| one.holder() == Some(holder) || !one.is_overdue(now));
+    }
+
     /// Returns whether `holder` is the only lease holder.
     pub(super) fn has_only_holder(&self, holder: &str) -> bool {
         matches!(&self.registrations[..], [only] if only.holder() == Some(holder))
@@ -373,6 +379,11 @@ impl Registration {
             Source::Lease { ttl, renewed_at, .. } => Some(renewed_at + ttl),
             Source::File | Source::Request | Source::Crash { .. } => None,
         }
+    }
+
+    fn is_overdue(&self, now: RunTime) -> bool {
+        let Source::Lease { renewed_at, .. } = self.source else { return false };
+        self.supervisor.is_some() && now - renewed_at >= Supervisor::MAX_SILENCE
     }
 
     fn has_started(&self) -> bool {

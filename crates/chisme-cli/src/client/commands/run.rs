@@ -23,7 +23,7 @@ use crate::api::leaders::CandidacyRequest;
 use crate::api::services::{ServiceSpec, Supervisor};
 use crate::client::candidacy::{Candidacy, NOT_RENEWED, Phase, Term};
 use crate::client::connection::MAX_WAIT_TIMEOUT;
-use crate::client::lease::{LEASE_TTL, Registration, validate};
+use crate::client::lease::{Drain, LEASE_TTL, Registration, validate};
 use crate::config::flags::{RunArgs, Target, remove_secrets};
 use crate::logging::notices::{notice, warn};
 use crate::process::deadline::DeadlineSender;
@@ -336,10 +336,8 @@ impl Runner<'_> {
         let forward = async {
             let signal = pass_on_until_stop(signals, supervisor, phase).await;
             if let Some(registration) = registration {
-                let has_drained = registration.drain().await;
-                let drain = drain_time(self.args, registration);
-                let drain = if has_drained { drain } else { Duration::ZERO };
-                wait_for_drain(drain, signal, signals, supervisor).await;
+                let time = drain_time(self.args, registration);
+                drain(registration, time, signal, signals, supervisor).await;
             }
             // Ignore errors because the program may have already exited.
             _ = kill_process(supervisor, signal);
@@ -431,6 +429,25 @@ async fn pass_on_until_end(signals: &mut mpsc::Receiver<Signal>, supervisor: Pid
         _ = kill_process(supervisor, signal);
     }
     std::future::pending().await
+}
+
+/// Drains the service for `time`, unless another program takes over its requests.
+async fn drain(
+    registration: &Registration<'_>,
+    time: Duration,
+    signal: Signal,
+    signals: &mut mpsc::Receiver<Signal>,
+    supervisor: Pid,
+) {
+    let mut drain = registration.drain().await;
+    if drain == Drain::Undecided && !time.is_zero() {
+        drain = tokio::select! {
+            decided = registration.retry_drain() => decided,
+            () = wait_for_drain(Duration::MAX, signal, signals, supervisor) => return,
+        };
+    }
+    let time = if drain == Drain::Started { time } else { Duration::ZERO };
+    wait_for_drain(time, signal, signals, supervisor).await;
 }
 
 /// Waits until the drain time has elapsed or the user repeats `signal`. Other signals are

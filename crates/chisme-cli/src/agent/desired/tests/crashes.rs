@@ -145,3 +145,26 @@ fn entry_gives_way_when_the_record_is_full() {
     }
     assert!(!host.state.has_crashed("web"));
 }
+
+#[test]
+fn lease_of_a_killed_supervisor_prevents_a_drain_only_until_it_is_overdue() {
+    let drain = || Change::SetStatus {
+        id: "web".to_owned(),
+        status: ServiceStatus::Draining,
+        lifetime: StatusLifetime::Permanent,
+        holder: Some("new".to_owned()),
+    };
+    let mut host = running();
+    host.register("web", "new", program()).expect("accepted");
+    host.wait(2);
+    assert!(host.try_apply(drain()).is_err());
+
+    let mut upgrading = host.clone();
+    upgrading.register("web", "old", program()).expect("accepted");
+    upgrading.wait(1);
+    assert!(upgrading.try_apply(drain()).is_err());
+
+    host.wait(1);
+    host.apply(drain());
+    assert_eq!(host.services(), ["web draining"]);
+}
