@@ -13,14 +13,14 @@ use crate::harness::{Dns, Loopback, Spec, until};
 
 /// A web server that records its requests. `/status/N` responds with status N, `/redirect/N/URL`
 /// redirects to URL with status N, and any other path responds with [`WebServer::status`].
-struct WebServer {
+pub(super) struct WebServer {
     addr: SocketAddr,
     status: Arc<Mutex<u16>>,
     requests: Arc<Mutex<Vec<String>>>,
 }
 
 impl WebServer {
-    fn start(loopback: &Loopback) -> Self {
+    pub(super) fn start(loopback: &Loopback) -> Self {
         let listener = TcpListener::bind((loopback.ip(1), 0)).expect("a free port");
         let addr = listener.local_addr().expect("a local address");
         let server = Self { addr, status: Arc::new(Mutex::new(200)), requests: Arc::default() };
@@ -36,7 +36,7 @@ impl WebServer {
         server
     }
 
-    fn url(&self, path: &str) -> String {
+    pub(super) fn url(&self, path: &str) -> String {
         format!("http://{}{path}", self.addr)
     }
 
@@ -53,6 +53,7 @@ impl WebServer {
 
 fn read_request(stream: &TcpStream) -> Option<String> {
     let mut reader = BufReader::new(stream);
+    reader.fill_buf().ok()?.first().filter(|byte| byte.is_ascii_uppercase())?;
     let mut request = String::new();
     while !request.ends_with("\r\n\r\n") {
         reader.read_line(&mut request).ok().filter(|length| *length > 0)?;
@@ -202,30 +203,56 @@ fn instance_with_a_warning_stays_in_dns_and_is_not_passing() {
 }
 
 #[test]
-fn redirects_are_followed_only_to_the_same_server() {
+fn redirects_are_followed_only_on_the_same_host() {
     let fixture = AgentFixture::new();
     let (server, other) =
         (WebServer::start(&fixture.loopback), WebServer::start(&fixture.loopback));
     let agent = fixture.start(&[]);
     let api = Api::of(fixture.path());
-    let https = server.url("/").replace("http", "https");
+    let closed = fixture.loopback.service(1);
+    let elsewhere = format!("http://localhost:{}/elsewhere", other.addr.port());
     for (number, (path, status, reason)) in (1..).zip([
         ("/redirect/302//status/200".to_owned(), "running", ""),
         ("/redirect/307/../../status/204".to_owned(), "running", ""),
         ("/status/304".to_owned(), "running", ""),
         (format!("/redirect/301/{}", server.url("/status/503")), "starting", "HTTP status 503"),
         ("/redirect/302/".to_owned(), "starting", "more than 10 redirects"),
-        (format!("/redirect/302/{}", other.url("/")), "warning", "not followed"),
-        (format!("/redirect/302/{https}"), "warning", "not followed"),
+        (format!("/redirect/307/{}", other.url("/kept")), "running", ""),
+        (format!("/redirect/302/{}", other.url("/status/503")), "starting", "HTTP status 503"),
+        (format!("/redirect/302/{}", other.url("/status/401")), "warning", "credentials"),
+        (format!("/redirect/301/https://{closed}/"), "starting", "refused"),
+        (format!("/redirect/302/{elsewhere}"), "warning", "not followed"),
+        (format!("/redirect/302/ftp://{closed}/"), "warning", "not followed"),
     ]) {
-        let mut check = check(&server.url(&path));
+        let mut check = check(&format!("http://me:secret@{}{path}", server.addr));
         (check["method"], check["body"]) = ("PUT".into(), "ping".into());
+        check["headers"] = json!({ "X-Token": "hunter2" });
         put(&agent, &format!("/v1/services/s{number}"), &json!({ "port": 80, "check": check }));
         expect_status(&api, &format!("s{number}"), status, reason);
     }
     assert!(server.request("GET /status/200 ").is_some_and(|request| !request.contains("ping")));
     assert!(server.request("PUT /status/204 ").is_some_and(|request| request.ends_with("ping")));
-    assert_eq!(other.request(""), None);
+    let redirected = other.request("PUT /kept ").expect("the redirect was followed");
+    assert!(redirected.contains(&format!("host: {}\r\n", other.addr)), "{redirected}");
+    for secret in ["authorization", "hunter2", "ping"] {
+        assert!(!redirected.contains(secret), "{redirected}");
+    }
+    assert_eq!(other.request("GET /elsewhere "), None);
+
+    let mut open = check(&server.url(&format!("/redirect/302/{}", other.url("/status/401"))));
+    put(&agent, "/v1/services/open", &json!({ "port": 80, "check": open }));
+    expect_status(&api, "open", "starting", "HTTP status 401");
+    let public = format!("http://app.example:{}/public", other.addr.port());
+    open = check(&server.url(&format!("/redirect/302/{public}")));
+    open["headers"] = json!({ "Host": "app.example" });
+    put(&agent, "/v1/services/public", &json!({ "port": 80, "check": open }));
+    expect_status(&api, "public", "running", "");
+
+    // The server takes the TLS handshake for a malformed request, and hangs up.
+    let https = server.url("/").replace("http", "https");
+    let proxied = check(&server.url(&format!("/redirect/301/{https}")));
+    put(&agent, "/v1/services/proxied", &json!({ "port": 80, "check": proxied }));
+    expect_status(&api, "proxied", "warning", "speaks only HTTP");
 
     let mut strict = check(&server.url("/redirect/302//status/200"));
     strict["disable_redirects"] = true.into();

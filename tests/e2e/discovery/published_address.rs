@@ -5,6 +5,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::fixtures::AgentFixture;
+use super::health_checks::WebServer;
 use crate::harness::wait::until_some;
 use crate::harness::{Agent, Program, Run, Spec, system, temp_dir, until};
 
@@ -64,6 +65,14 @@ fn https_check_verifies_the_certificate_and_honours_its_timeout() {
     row_when(&agent, "it is refused", |row| row.to_string().contains("certificate"));
     register(&agent, "--tls-skip-verify");
     until("the service runs", || fixture.has(&["web running"]));
+
+    // A check that begins without TLS does not verify the certificate behind a redirect.
+    let plain = WebServer::start(&fixture.loopback);
+    let url = plain.url(&format!("/redirect/301/https://{ip}:{port}/"));
+    let check = ["--check", &url, "--check-timeout", "20s"];
+    agent.run(&["services", "deregister", "web"]).expect_success();
+    agent.run(&[["services", "register", "web", "--port=80"], check].concat()).expect_success();
+    until("the redirected check passes", || fixture.has(&["web running"]));
     agent.leave();
 
     let roots = dir.path().join("cert.pem");

@@ -27,21 +27,69 @@ const MAX_REDIRECTS: usize = 10;
 /// How much of a response body a check reads before it hangs up.
 const MAX_BODY_BYTES: usize = 1024 * 1024;
 
+/// Where a request is sent.
+struct Server {
+    /// `HOST:PORT`. The host is always that of the check's own URL.
+    address: String,
+    /// The name to ask for in the TLS handshake, or `None` for plain HTTP.
+    tls_name: Option<String>,
+}
+
+/// Where a redirect leads.
+enum Destination {
+    SameOrigin(Uri),
+    /// Another scheme or port of the same host.
+    SameHost(Url),
+    Elsewhere,
+}
+
 /// Runs an HTTP check. As in Consul, status 429 is a warning.
 ///
-/// Only same-origin redirects are followed. A cross-origin redirect yields a warning, because
-/// another server must not receive the check's credentials and cannot vouch for this instance.
+/// Redirects are followed on the same host. Another scheme or port may belong to another program,
+/// so it does not receive the check's credentials. A redirect to another host yields a warning,
+/// because healthy servers redirect to their public name, which cannot vouch for this instance.
 pub(super) async fn check(
     dialer: &Dialer,
     uri: &Uri,
     plan: &CheckPlan,
     output: &mut Excerpt,
 ) -> Result<CheckResult, Failure> {
+    let host = uri.host().unwrap_or_default();
+    let mut server = Server { address: server(uri), tls_name: is_tls(uri).then(|| host.into()) };
+    // A check that begins without TLS trusts the network anyway, and certificates rarely name the
+    // local address that it uses.
+    let verification = if plan.tls_skip_verify || !is_tls(uri) {
+        Verification::Skip
+    } else {
+        Verification::SystemRoots
+    };
     let mut request = first_request(uri, plan)?;
+    let mut lacks_credentials = false;
+    let mut speaks_plain_http = None;
     for _ in 0..=MAX_REDIRECTS {
         *output = Excerpt::default();
-        let response = exchange(dialer, uri, plan, request.clone(), output).await?;
+        let stream = dialer.connect(&server.address).await?;
+        let response = match &server.tls_name {
+            None => {
+                speaks_plain_http = Some(server.address.clone());
+                send(stream, request.clone(), output).await?
+            }
+            Some(name) => match handshake(stream, name, verification).await {
+                Ok(stream) => send(stream, request.clone(), output).await?,
+                // Behind a proxy that ends TLS, servers redirect to HTTPS on their own port.
+                Err(_) if speaks_plain_http == Some(server.address) => {
+                    return Ok(warning("a redirect to HTTPS on a port that speaks only HTTP"));
+                }
+                Err(failure) => return Err(failure),
+            },
+        };
         let status = response.status;
+        if lacks_credentials && status.is_client_error() {
+            return Ok(warning(&format!(
+                "HTTP status {}: another scheme or port does not get the check's credentials",
+                status.as_u16()
+            )));
+        }
         let location = response.headers.get(LOCATION).filter(|_| status.is_redirection());
         let Some(location) = location else { return Ok(result_of(status)) };
         if plan.disable_redirects {
@@ -49,16 +97,36 @@ pub(super) async fn check(
                 format!("HTTP status {}, and redirects are disabled", status.as_u16()).into()
             );
         }
-        let Some(path) = path_on_same_server(uri, &request, location) else {
-            let reason = format!(
-                "HTTP status {}: a redirect to another scheme, host or port is not followed",
-                status.as_u16()
-            );
-            return Ok(CheckResult::new(Health::Warning, reason));
-        };
-        redirect(&mut request, status, path);
+        match destination(&server, &request, location).unwrap_or(Destination::Elsewhere) {
+            Destination::SameOrigin(path) => redirect(&mut request, status, path),
+            Destination::SameHost(url) => {
+                lacks_credentials = has_credentials(uri, plan);
+                request = without_credentials(request.method(), &url)?;
+                redirect(&mut request, status, path_of(&url)?);
+                server = Server::at(host, &url);
+            }
+            Destination::Elsewhere => {
+                return Ok(warning(&format!(
+                    "HTTP status {}: a redirect to another host is not followed",
+                    status.as_u16()
+                )));
+            }
+        }
     }
     Err(format!("more than {MAX_REDIRECTS} redirects").into())
+}
+
+impl Server {
+    /// Returns the server at `host` that has the scheme and port of `url`.
+    fn at(host: &str, url: &Url) -> Self {
+        let port = url.port_or_known_default().unwrap_or_default();
+        let name = url.host_str().filter(|_| url.scheme() == "https");
+        Self { address: format!("{host}:{port}"), tls_name: name.map(str::to_owned) }
+    }
+}
+
+fn warning(reason: &str) -> CheckResult {
+    CheckResult::new(Health::Warning, reason)
 }
 
 /// Returns the `HOST:PORT` to which a check connects.
@@ -83,10 +151,7 @@ fn result_of(status: StatusCode) -> CheckResult {
 fn first_request(uri: &Uri, plan: &CheckPlan) -> Result<Request<Full<Bytes>>, Failure> {
     let authority = uri.authority().map_or("", |authority| authority.as_str());
     let (credentials, host) = authority.rsplit_once('@').unwrap_or(("", authority));
-    let mut headers = HeaderMap::new();
-    headers.insert(HOST, host.parse()?);
-    headers.insert(USER_AGENT, HeaderValue::from_static("chisme"));
-    headers.insert(ACCEPT, HeaderValue::from_static("*/*"));
+    let mut headers = default_headers(host)?;
     if !credentials.is_empty() {
         let credentials: Vec<u8> = percent_decode_str(credentials).collect();
         headers.insert(AUTHORIZATION, format!("Basic {}", BASE64.encode(&credentials)).parse()?);
@@ -105,24 +170,54 @@ fn first_request(uri: &Uri, plan: &CheckPlan) -> Result<Request<Full<Bytes>>, Fa
     Ok(request)
 }
 
-/// Returns the path and query of the redirect target, or `None` if it is on another server.
-fn path_on_same_server(
-    uri: &Uri,
+fn default_headers(host: &str) -> Result<HeaderMap, Failure> {
+    let mut headers = HeaderMap::new();
+    headers.insert(HOST, host.parse()?);
+    headers.insert(USER_AGENT, HeaderValue::from_static("chisme"));
+    headers.insert(ACCEPT, HeaderValue::from_static("*/*"));
+    Ok(headers)
+}
+
+/// Returns whether the check sends anything that may be secret: a password, a header or a body.
+fn has_credentials(uri: &Uri, plan: &CheckPlan) -> bool {
+    let has_password = uri.authority().is_some_and(|one| one.as_str().contains('@'));
+    has_password || plan.body.is_some() || plan.headers.0.keys().any(|name| name != HOST)
+}
+
+/// Builds a request to the host and port of `url`, with none of the check's headers and no body.
+fn without_credentials(method: &Method, url: &Url) -> Result<Request<Full<Bytes>>, Failure> {
+    let mut request = Request::default();
+    *request.method_mut() = method.clone();
+    *request.headers_mut() = default_headers(&url[Position::BeforeHost..Position::AfterPort])?;
+    Ok(request)
+}
+
+/// Classifies the target of a redirect. Returns `None` if it is no URL.
+fn destination(
+    server: &Server,
     request: &Request<Full<Bytes>>,
     location: &HeaderValue,
-) -> Option<Uri> {
-    let scheme = uri.scheme_str()?;
-    let requested = Url::parse(&format!("{scheme}://{}{}", server(uri), request.uri())).ok()?;
+) -> Option<Destination> {
+    let scheme = if server.tls_name.is_some() { "https" } else { "http" };
+    let requested = Url::parse(&format!("{scheme}://{}{}", server.address, request.uri())).ok()?;
     let target = requested.join(str::from_utf8(location.as_bytes()).ok()?).ok()?;
     // Also accept the origin in the `Host` header, which the user may have overridden. Servers
     // build their redirect URLs from that header.
     let host = request.headers().get(HOST)?.to_str().ok()?;
-    let virtual_host = Url::parse(&format!("{scheme}://{host}")).ok();
-    let is_virtual_host = virtual_host.is_some_and(|url| url.origin() == target.origin());
-    if target.origin() != requested.origin() && !is_virtual_host {
-        return None;
+    let mut own = vec![requested];
+    own.extend(Url::parse(&format!("{scheme}://{host}")));
+    if own.iter().any(|url| url.origin() == target.origin()) {
+        return Some(Destination::SameOrigin(path_of(&target).ok()?));
     }
-    target[Position::BeforePath..Position::AfterQuery].parse().ok()
+    let is_http = matches!(target.scheme(), "http" | "https");
+    if is_http && own.iter().any(|url| url.host() == target.host()) {
+        return Some(Destination::SameHost(target));
+    }
+    Some(Destination::Elsewhere)
+}
+
+fn path_of(url: &Url) -> Result<Uri, Failure> {
+    Ok(url[Position::BeforePath..Position::AfterQuery].parse()?)
 }
 
 /// Rewrites `request` to follow a redirect (RFC 9110, section 15.4).
@@ -138,25 +233,7 @@ fn redirect(request: &mut Request<Full<Bytes>>, status: StatusCode, path: Uri) {
     request.headers_mut().remove(CONTENT_TYPE);
 }
 
-/// Sends a request on a new connection. Returns the response head, and adds the body of a bad
-/// response to `output`.
-async fn exchange(
-    dialer: &Dialer,
-    uri: &Uri,
-    plan: &CheckPlan,
-    request: Request<Full<Bytes>>,
-    output: &mut Excerpt,
-) -> Result<Parts, Failure> {
-    let stream = dialer.connect(&server(uri)).await?;
-    if !is_tls(uri) {
-        return send(stream, request, output).await;
-    }
-    let verification =
-        if plan.tls_skip_verify { Verification::Skip } else { Verification::SystemRoots };
-    let stream = handshake(stream, uri.host().unwrap_or_default(), verification).await?;
-    send(stream, request, output).await
-}
-
+/// Sends a request. Returns the response head, and adds the body of a bad response to `output`.
 async fn send<S>(
     stream: S,
     mut request: Request<Full<Bytes>>,
