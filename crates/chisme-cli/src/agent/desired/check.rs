@@ -46,6 +46,8 @@ pub(crate) enum CheckKind {
     Lost,
     /// Takes the place of the checks of a program that has crashed. It stays critical.
     Crashed,
+    /// Follows the listening socket of a service that has no other check.
+    Listener,
 }
 
 /// The health that a check reports, ordered from best to worst.

@@ -10,6 +10,7 @@ pub(crate) mod check_changes; // which checks differ between two states
 mod crash; // keeps a crashed program listed as failing
 mod edit; // what each change does
 pub(crate) mod findings; // the failing checks, for the status report
+pub(crate) mod listener; // withdraws a service without a check when its port closes
 pub(crate) mod record; // the status of each service, and the record to publish
 pub(crate) mod saved; // the state file format, and recovery from corruption
 mod saved_service; // a service's definition in the state file

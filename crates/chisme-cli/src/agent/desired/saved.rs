@@ -172,6 +172,9 @@ impl DesiredState {
             for check in checks.filter(|check| check.is_monitoring()) {
                 check.result = CheckResult::new(Health::Starting, "");
             }
+            for check in service.registrations.iter_mut().flat_map(|one| &mut one.listener) {
+                check.result = CheckResult::new(Health::Starting, "");
+            }
         }
         self.services.retain(|_, service| !service.is_empty());
         ended

@@ -51,6 +51,9 @@ pub(super) struct Registration {
     status_until_restart: Option<ServiceStatus>,
     /// The probes that came with the definition.
     pub(super) checks: Vec<Check>,
+    /// Set once a socket has listened on the port of a service that has no check.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) listener: Option<Check>,
     /// Set while an expired lease would mean that the program has crashed.
     #[serde(default)]
     pub(super) supervisor: Option<Supervisor>,
@@ -132,7 +135,7 @@ impl LocalService {
     /// Returns the service's own checks that decide its published status.
     pub(super) fn active_checks(&self) -> impl Iterator<Item = &Check> {
         let probes = self.active().into_iter().flat_map(|active| &active.checks);
-        probes.chain(self.checks.values())
+        probes.chain(self.checks.values()).chain(self.listener())
     }
 
     pub(super) fn all_checks(&self) -> impl Iterator<Item = &Check> {
@@ -335,6 +338,7 @@ impl Registration {
             definition,
             status_until_restart: None,
             checks,
+            listener: None,
             supervisor: None,
             revision: step.revision,
             registered_at: step.now,

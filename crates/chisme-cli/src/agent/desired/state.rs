@@ -242,12 +242,12 @@ impl DesiredState {
         }
     }
 
-    const fn step(&self, now: RunTime) -> Step {
+    pub(super) const fn step(&self, now: RunTime) -> Step {
         Step { now, revision: self.revision.next() }
     }
 
     /// Prunes empty services and advances the revision after a state change.
-    fn finish(&mut self, step: Step) {
+    pub(super) fn finish(&mut self, step: Step) {
         self.forget_replaced_crashes();
         self.services.retain(|_, service| !service.is_empty());
         self.revision = step.revision;

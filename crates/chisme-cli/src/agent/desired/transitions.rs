@@ -81,7 +81,8 @@ impl DesiredState {
             None => service.active()?,
         };
         let mut lines = Vec::new();
-        for check in registration.checks.iter().chain(service.checks.values()) {
+        let checks = registration.checks.iter().chain(service.checks.values());
+        for check in checks.chain(service.listener()) {
             if check.result.health.is_failing() && *check.kind() != CheckKind::Maintenance {
                 lines.push(describe_result(check));
             }
@@ -233,8 +234,12 @@ pub(super) fn describe_check(check: &Check) -> String {
 
 /// Describes a check that is not passing, without its output, which may contain secrets.
 pub(super) fn describe_result(check: &Check) -> String {
-    if *check.kind() == CheckKind::Crashed {
-        return check.result.reason.clone();
+    match check.kind() {
+        CheckKind::Listener if check.result.reason.is_empty() => {
+            return "its port has not opened yet".to_owned();
+        }
+        CheckKind::Crashed | CheckKind::Listener => return check.result.reason.clone(),
+        _ => {}
     }
     let name = name(check);
     let mut text = match check.result.health {

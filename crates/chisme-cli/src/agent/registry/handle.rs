@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::files::StateFiles;
 use super::locations::Locations;
+use super::ports::Ports;
 use super::probes::Probes;
 use super::store::{SaveError, Store};
 pub(crate) use super::task::RegistryError;
@@ -55,6 +56,7 @@ impl Registry {
         let (sender, requests) = mpsc::channel(MAX_QUEUED_REQUESTS);
         let task = Task {
             locations: Locations::new(cluster.clone(), dialer.clone()),
+            ports: Ports::new(),
             probes: Probes::new(cluster.clone(), dialer, max_freeze),
             cluster,
             state: watch::Sender::new(state),

@@ -11,6 +11,7 @@ use chisme_terminal::escape_controls;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::locations::Locations;
+use super::ports::Ports;
 use super::probes::Probes;
 use super::store::{SaveError, Store};
 use crate::agent::clock::RunClock;
@@ -47,6 +48,7 @@ pub(super) struct Task {
     pub(super) state: watch::Sender<Arc<DesiredState>>,
     pub(super) requests: mpsc::Receiver<Request>,
     pub(super) probes: Probes,
+    pub(super) ports: Ports,
     pub(super) locations: Locations,
     pub(super) store: Store,
     pub(super) clock: RunClock,
@@ -61,7 +63,8 @@ impl Task {
         self.locations.follow(|| state.record());
         drop(state);
         loop {
-            let deadline = self.current().next_deadline();
+            let state = self.current();
+            let deadline = state.next_deadline();
             tokio::select! {
                 request = self.requests.recv() => match request {
                     Some(request) => self.handle(request).await,
@@ -74,6 +77,7 @@ impl Task {
                         }
                     }).await;
                 }
+                () = self.ports.wait(&state) => self.follow_ports().await,
                 () = self.locations.changed() => {
                     // Ignore the error, which only occurs if the node has stopped.
                     _ = self.replace_record(&self.current()).await;
@@ -97,6 +101,19 @@ impl Task {
                 _ = answer.send(());
             }
         }
+    }
+
+    async fn follow_ports(&mut self) {
+        let changes = self.ports.changes(&self.current(), self.cluster.snapshot().local());
+        if changes.is_empty() {
+            return;
+        }
+        self.update(|state, now| {
+            for (id, port) in changes {
+                state.report_port(&id, port, now);
+            }
+        })
+        .await;
     }
 
     async fn apply(&mut self, change: Change) -> Result<Revision, RegistryError> {
@@ -140,6 +157,7 @@ impl Task {
         if state.revision() != previous.revision() {
             log(state.transitions(&previous, self.clock.now()));
             self.probes.run(state.probes());
+            self.ports.ask_soon();
             self.locations.follow(|| state.record());
             self.store.save(Arc::clone(&state));
         }

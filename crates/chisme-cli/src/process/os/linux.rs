@@ -20,6 +20,8 @@ use socket2::SockRef;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
+pub(crate) use super::sock_diag::listening_sockets;
+
 /// The largest UDP payload that fits the loopback MTU, over IPv6 too.
 pub(crate) const MAX_LOOPBACK_DATAGRAM: usize = 65_488;
 

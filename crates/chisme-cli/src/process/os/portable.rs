@@ -160,6 +160,11 @@ pub(crate) fn unix_socket_table() -> String {
     String::new()
 }
 
+/// Fails, because there is no portable way to list the listening sockets.
+pub(crate) fn listening_sockets() -> io::Result<Vec<std::net::SocketAddr>> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 struct Process {
     id: Pid,
     parent: Pid,

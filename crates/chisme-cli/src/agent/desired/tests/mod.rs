@@ -2,6 +2,7 @@
 //! versions, limits and corrupt state files.
 
 mod crashes;
+mod listeners;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
