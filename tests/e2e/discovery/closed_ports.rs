@@ -34,7 +34,9 @@ mod linux {
         let listener = TcpListener::bind(own).expect("the port is free");
         until("the agent has saved that the port is open", || {
             let mut files = fs::read_dir(fixture.path()).expect("list the directory").flatten();
-            files.any(|file| fs::read_to_string(file.path()).is_ok_and(|one| one.contains("listener")))
+            files.any(|file| {
+                fs::read_to_string(file.path()).is_ok_and(|one| one.contains("listener"))
+            })
         });
         listener.set_nonblocking(true).expect("set the mode");
         let connection = listener.accept().map_err(|error| error.kind());

@@ -59,11 +59,19 @@ impl Members {
         }
     }
 
-    /// Sets the address to which gossip for a member is sent.
-    pub(crate) fn set_path(&mut self, id: &Id, path: SocketAddr) {
-        if self.get(id).is_some_and(|entry| entry.path() != Some(path)) {
+    /// Sets the address to which gossip for a member is sent. Returns the resulting events.
+    pub(crate) fn set_path(&mut self, id: &Id, path: SocketAddr) -> Vec<Event> {
+        let Some(entry) = self.get(id).filter(|entry| entry.path() != Some(path)) else {
+            return Vec::new();
+        };
+        // Only the reachability of services depends on the path.
+        if !entry.has_services() {
             self.change_addresses(id, |all| all.set_path(path));
+            return Vec::new();
         }
+        let old_view = self.view(entry);
+        self.change_addresses(id, |all| all.set_path(path));
+        self.publish(id.index, old_view)
     }
 
     /// Records that a member answered at `addr`. Returns the resulting events.

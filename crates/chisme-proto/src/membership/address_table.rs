@@ -130,6 +130,11 @@ impl AddressTable {
         lost.filter_map(|row| row.failed).max()
     }
 
+    /// Returns whether no `advertised` address has answered or failed a test.
+    pub(super) fn is_undecided(&self, advertised: &Endpoints) -> bool {
+        advertised.all().all(|addr| self.row(addr).is_none())
+    }
+
     pub(super) fn reachability(&self, advertised: &Endpoints) -> Reachability {
         if self.usable(advertised).next().is_some() {
             return Reachability::Reachable;

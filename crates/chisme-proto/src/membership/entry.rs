@@ -294,7 +294,15 @@ impl Entry {
         if !self.has_services() {
             return Reachability::Reachable;
         }
-        self.address_table().reachability(&self.endpoints())
+        let advertised = self.endpoints();
+        let table = self.address_table();
+        if let Some(path) = self.path()
+            && advertised.all().all(|own| own.ip() != path.ip())
+            && table.is_undecided(&advertised)
+        {
+            return Reachability::Translated;
+        }
+        table.reachability(&advertised)
     }
 
     pub(crate) fn origin(&self) -> Origin {

@@ -148,7 +148,8 @@ impl Node {
     /// not mark the address as working for the member's services.
     pub(super) fn use_path(&mut self, id: Id, path: SocketAddr) {
         let old_path = self.members.at(id.index).and_then(|entry| entry.path());
-        self.members.set_path(&id, path);
+        let events = self.members.set_path(&id, path);
+        self.emit_events(events);
         if old_path != Some(path) {
             self.run(|components, cx| components.lifelines.path_found(&id, cx));
             // If the path is not the member's first choice, test whether a preferred address works

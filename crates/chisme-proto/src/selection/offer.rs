@@ -98,7 +98,8 @@ impl Offer<'_> {
             return Some(Reason::Suspected);
         }
         let is_unreachable =
-            self.reachability == Reachability::Unreachable && self.is_at_members_address();
+            matches!(self.reachability, Reachability::Unreachable | Reachability::Translated)
+                && self.is_at_members_address();
         (is_unreachable || self.is_cut_off).then_some(Reason::Unreachable)
     }
 

@@ -31,6 +31,7 @@ fn instances_in_doubt_are_left_out_unless_they_are_the_majority() {
         ("ok unreachable suspect", "+ + +"),
         ("weight0 weight0 suspect", "NoWeight NoWeight +"),
         ("ok unverified unverified", "+ + +"),
+        ("ok ok translated", "+ + Unreachable"),
         ("ok unreachable-elsewhere", "+ +"),
     ]);
 }
@@ -204,6 +205,7 @@ impl Instance {
                 "here" => one.is_on_this_host = true,
                 "suspect" => one.state = MemberState::Suspect,
                 "unreachable" => one.reachability = Reachability::Unreachable,
+                "translated" => one.reachability = Reachability::Translated,
                 "unverified" => one.reachability = Reachability::Unverified,
                 "cutoff" => one.is_cut_off = true,
                 "dead" => one.depart(MemberState::Down, DepartureKind::Silent),

@@ -201,5 +201,8 @@ numbered! {
         Unverified = 1 "unverified",
         /// The member is up, but this node cannot reach it at any of its addresses.
         Unreachable = 2 "unreachable",
+        /// The member has answered only at an IP address that it does not advertise, as behind a
+        /// NAT. Its instances are in doubt until a test has found their address.
+        Translated = 3 "translated",
     }
 }

@@ -323,7 +323,10 @@ impl DesiredState {
             CheckKind::Ttl(_) => check.heartbeat(health, note, step),
             // Report a lost check as unknown, which prompts the client to re-register it.
             CheckKind::Lost => return Err(Refusal::UnknownCheck(id)),
-            CheckKind::Probe(_) | CheckKind::Maintenance | CheckKind::Crashed | CheckKind::Listener => {
+            CheckKind::Probe(_)
+            | CheckKind::Maintenance
+            | CheckKind::Crashed
+            | CheckKind::Listener => {
                 return Err(Refusal::NoTtl(id));
             }
         }

@@ -77,7 +77,8 @@ impl LocalService {
             let passing = CheckResult::new(Health::Passing, "");
             let definition = CheckDefinition::new(String::new(), CheckKind::Listener);
             let number = registration.definition.port();
-            let check = registration.listener.get_or_insert(Check::new(definition, passing.clone(), step));
+            let check =
+                registration.listener.get_or_insert(Check::new(definition, passing.clone(), step));
             let result = match port {
                 Port::Open | Port::Unknown => passing,
                 Port::Closed => CheckResult::new(

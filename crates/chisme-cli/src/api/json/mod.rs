@@ -42,8 +42,8 @@ pub(crate) struct Member {
     /// responds to the queried node.
     #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub(crate) addrs: Vec<SocketAddr>,
-    /// `unverified` or `unreachable` if the member has services and no address is known to work.
-    /// Absent otherwise.
+    /// `unverified`, `translated` or `unreachable` if the member has services and no address is
+    /// known to work. Absent otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) reachability: Option<String>,

@@ -9,7 +9,6 @@ use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, SocketId, Stat
 use netlink_packet_sock_diag::{AF_INET, AF_INET6, IPPROTO_TCP, SockDiagMessage};
 use netlink_sys::Socket;
 
-
 type Message = NetlinkMessage<SockDiagMessage>;
 
 /// Returns the addresses of the TCP sockets that listen in this network namespace.

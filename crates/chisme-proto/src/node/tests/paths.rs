@@ -156,6 +156,8 @@ fn member_that_answers_only_through_a_nat_is_offered_there_with_one_warning() {
     start_with_service(&mut net, 2);
     lose_direct_path(&mut net);
     net.connect(2, 1);
+    net.run_for(secs(1));
+    assert_eq!(reachability(&net), Reachability::Translated);
     net.run_for(secs(120));
     assert!(was_stranger_offered(&net));
     assert_eq!((reachability(&net), address_warnings(&net)), (Reachability::Reachable, 1));
