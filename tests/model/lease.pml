@@ -11,6 +11,9 @@
    -DCANARY    only one slot ever has the long lease
    -DGOSSIP    the old candidate's work has stopped, and the new one knows the others' leases
 
+   With -DEXCESS, one slot too many runs, and both candidates prove that before it votes. It may
+   exit, which each candidate learns in its own time. No candidacy restarts.
+
    By default, the model checks that two leaders never work at once. With -DTERMS, it also checks
    that terms increase. Each MUTANT_ macro removes one rule, and must make the check fail. */
 
@@ -32,16 +35,18 @@
 #define SKEW 0
 #endif
 
-#ifdef MUTANT_BOUND_EXCEEDED
+#if defined(MUTANT_BOUND_EXCEEDED) || defined(EXCESS)
 #define SLOTS (BOUND + 1)
 #else
 #define SLOTS BOUND
 #endif
 
 #ifdef MUTANT_HALF_IS_A_MAJORITY
-#define MAJORITY (BOUND / 2)
+#define MAJORITY(c) (BOUND / 2)
+#elif defined(EXCESS)
+#define MAJORITY(c) ((BOUND + has_proved_excess[c]) / 2 + 1)
 #else
-#define MAJORITY (BOUND / 2 + 1)
+#define MAJORITY(c) (BOUND / 2 + 1)
 #endif
 
 #define MIN(a, b) ((a) < (b) -> (a) : (b))
@@ -91,6 +96,13 @@ byte work_left[CANDIDATES];
 /* The work of candidacies that have ended. */
 byte orphan_work_left;
 
+#ifdef EXCESS
+#define EXTRA_VOTE (1 << BOUND)
+bool has_proved_excess[CANDIDATES];
+bool does_extra_vote;
+bool has_extra_exited;
+#endif
+
 #ifdef TERMS
 byte now = 1;
 byte last_leader_term;
@@ -130,7 +142,7 @@ inline request_votes(c) {
 #define TERM_LEFT(c) (VOTES_LEFT(c) - STOP_TIME(lease[c]))
 #endif
 
-#define HAS_MAJORITY(c) (votes[c] >= MAJORITY && TERM_LEFT(c) > 0)
+#define HAS_MAJORITY(c) (votes[c] >= MAJORITY(c) && TERM_LEFT(c) > 0)
 
 inline lead(c) {
     work_left[c] = MAX(work_left[c], TERM_LEFT(c) + STOP_TIME(lease[c]));
@@ -187,6 +199,20 @@ inline end_promise(v) {
     is_release_under_way[v] = false
 }
 
+#ifdef MUTANT_SILENCE_ENDS_THE_EXCESS
+#define SEEMS_TO_HAVE_EXITED true
+#else
+#define SEEMS_TO_HAVE_EXITED has_extra_exited
+#endif
+
+inline end_excess(c) {
+    has_proved_excess[c] = false;
+#ifndef MUTANT_VOTE_OUTLASTS_THE_EXCESS
+    votes[c] = votes[c] - (granted_by[c] & EXTRA_VOTE -> 1 : 0);
+    granted_by[c] = granted_by[c] & ~EXTRA_VOTE
+#endif
+}
+
 #define C _pid
 
 active [CANDIDATES] proctype candidate() {
@@ -210,13 +236,23 @@ end: do
     :: d_step { request_votes(C) }
     :: d_step { HAS_MAJORITY(C) -> lead(C) }
 #endif
+#ifdef EXCESS
+    :: d_step { !has_extra_exited -> has_proved_excess[C] = true }
+    :: d_step { has_proved_excess[C] && SEEMS_TO_HAVE_EXITED -> end_excess(C) }
+#endif
     :: d_step { resign(C) }
     od
 }
 
 #define V (_pid - CANDIDATES)
 
-#define IS_ASKED_BY(c) (request_left[c] > 0 && votes[c] < MAJORITY && !(granted_by[c] & 1 << V))
+#ifdef EXCESS
+#define IS_VOTING (V < BOUND || does_extra_vote && !has_extra_exited)
+#else
+#define IS_VOTING true
+#endif
+
+#define IS_ASKED_BY(c) (IS_VOTING && request_left[c] > 0 && votes[c] < MAJORITY(c) && !(granted_by[c] & 1 << V))
 
 #ifdef MUTANT_VOTES_FOR_ALL
 #define IS_FREE_FOR(c) true
@@ -294,8 +330,13 @@ end: do
     /* The detector can be wrong at any time: a firewall reject looks like a process exit. */
     :: d_step { holder[V] != NOBODY -> end_promise(V) }
 #endif
+#ifdef EXCESS
+    :: d_step { V == BOUND && has_proved_excess[0] && has_proved_excess[1] -> does_extra_vote = true }
+    :: d_step { V == BOUND -> has_extra_exited = true }
+#else
     :: atomic { !IS_PAUSING -> restart(LEASE) }
     :: atomic { LONG_LEASE > LEASE && MAY_HAVE_LONG_LEASE -> restart(LONG_LEASE) }
+#endif
     od
 }
 

@@ -3,6 +3,7 @@
 //! `.ci/nightly leaders` runs the randomised tests with 1,000 seeds.
 
 mod api;
+mod excess;
 mod key_guards;
 mod lab;
 mod leaders;

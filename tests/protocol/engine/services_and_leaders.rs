@@ -213,7 +213,7 @@ fn mistakes_in_the_number_of_candidates_are_named() {
     for (more, words) in [
         ("config.max_candidates = 20\nfault = [{ kill = 'leader' }]", "no leader had been elected"),
         (
-            "config.max_candidates = 3\nfault = [{ for = '5m', partition.off = 'half' }]",
+            "config.max_candidates = 3\nfault = [{ for = '5m', partition.off = 'half' }, { at = '10s', for = '1s', kill = 'all' }]",
             "6 nodes are candidates",
         ),
     ] {

@@ -7,7 +7,9 @@ use super::{
     CandidacyError, CandidacyId, ContactReport, Event, Grant, Handover, MemberKeys, StopReason,
 };
 use crate::types::{Index, ProbeToken};
-use crate::{KeyId, PublishError, Received, RecordError, RequestId, StretchedCookie, SwimMessage};
+use crate::{
+    KeyId, PublishError, Received, RecordError, RequestId, StretchedCookie, Subject, SwimMessage,
+};
 
 /// An opaque id of a probe, which the driver returns if the target host refuses or answers the
 /// probe.
@@ -168,6 +170,14 @@ pub enum Output {
         candidacy: CandidacyId,
         /// The new grant, or `None` if the candidacy has no majority.
         grant: Option<Grant>,
+    },
+    /// A candidacy has proved that more participants run than its bound allows, or their number has
+    /// changed. It needs a majority of them, even while they are down.
+    Excess {
+        /// The job or keys of the candidacy.
+        subject: Subject,
+        /// The number of participants, or 0 if the excess has ended.
+        proved: usize,
     },
     /// The latest grant no longer includes these keys. Answer with
     /// [`CandidacyCommand::Yielded`](crate::CandidacyCommand::Yielded) once the work that began on

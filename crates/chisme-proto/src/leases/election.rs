@@ -281,8 +281,14 @@ impl Election {
         }
     }
 
-    pub(super) fn retain_votes_of(&mut self, voters: &[NameHash]) {
-        self.votes.retain(|voter, _| voters.contains(voter));
+    pub(super) fn retain_votes(&mut self, counts: impl Fn(NameHash) -> bool) {
+        self.votes.retain(|voter, _| counts(*voter));
+    }
+
+    /// Asks `voter` for an answer that binds it to nothing.
+    pub(super) fn poll(&self, voter: NameHash, round: &mut Round<'_>) {
+        let request = VoteRequest { holder: self.holder, purpose: Purpose::Poll, sent: round.now };
+        round.send(voter, LeaseMessage::VoteRequest(request));
     }
 
     /// Returns whether this candidate is polling or campaigning.

@@ -59,7 +59,7 @@ pub enum QuorumMode {
 
 impl QuorumMode {
     /// Returns the bound, unless any number of participants may run.
-    const fn bound(self) -> Option<usize> {
+    pub(crate) const fn bound(self) -> Option<usize> {
         match self {
             Self::MajorityOf(bound) => Some(bound),
             Self::AllowSplitBrain => None,
@@ -199,18 +199,20 @@ impl Participant {
     }
 
     /// Returns how many votes a holder needs. Participants beyond the largest bound count while
-    /// they are up.
-    pub fn majority(all: &[Self]) -> usize {
+    /// they are up, and so do the `proved` ones of [`Output::Excess`](crate::Output::Excess).
+    pub fn majority(all: &[Self], proved: usize) -> usize {
         let largest_bound = all.iter().filter_map(|one| one.mode.bound()).max().unwrap_or(0);
-        largest_bound.max(all.len()) / 2 + 1
+        largest_bound.max(all.len()).max(proved) / 2 + 1
     }
 
     /// Returns what is wrong with the number and the settings of these participants.
-    pub fn conflicts(all: &[Self]) -> Vec<QuorumConflict> {
+    pub fn conflicts(all: &[Self], proved: usize) -> Vec<QuorumConflict> {
         let mut conflicts = Vec::new();
         let running = all.len();
-        let majority = Self::majority(all);
-        if running < majority {
+        let majority = Self::majority(all, proved);
+        if running < majority && majority > Self::majority(all, 0) {
+            conflicts.push(QuorumConflict::MajorityRaised { running, proved, majority });
+        } else if running < majority {
             conflicts.push(QuorumConflict::TooFew { running, majority });
         }
         let smallest = all.iter().filter_map(|one| one.mode.bound()).min();
@@ -295,6 +297,19 @@ pub enum QuorumConflict {
         shortest: Duration,
         /// The longest configured lease.
         longest: Duration,
+    },
+    /// More participants have run together than the bound allows, and too few of them are up.
+    #[error(
+        "{proved} replicas have run together, more than their maximum, so a majority needs {majority}, but this node sees only {running}: restore the network, or forget the members that are gone for good"
+    )]
+    #[non_exhaustive]
+    MajorityRaised {
+        /// The number of participants that are up.
+        running: usize,
+        /// The number of participants that have run together, and are not known to have ended.
+        proved: usize,
+        /// The number of votes that a holder needs.
+        majority: usize,
     },
 }
 

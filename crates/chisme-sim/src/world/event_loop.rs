@@ -294,6 +294,8 @@ impl World {
             Output::RecordEdited { request, result } => log.edited.push((request, result)),
             Output::CandidacyBegun { candidacy, result } => log.begun.push((candidacy, result)),
             Output::Granted { candidacy, grant } => self.granted(index, candidacy, grant),
+            // The grants show the effect of an excess.
+            Output::Excess { .. } => {}
             // A simulated application has no requests in flight.
             Output::Yield { candidacy, handover } => {
                 let yielded = Command::Candidacy(candidacy, CandidacyCommand::Yielded(handover));

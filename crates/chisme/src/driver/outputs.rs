@@ -46,6 +46,10 @@ impl Driver {
                 self.handovers.set_grant(candidacy, grant.as_ref(), now);
                 self.grants.publish(candidacy, grant, now);
             }
+            Output::Excess { subject, proved } => {
+                self.clock.context.set_excess(subject, proved);
+                self.report_gauges();
+            }
             Output::Yield { candidacy, handover } => self.handovers.begin(candidacy, handover),
             Output::Connected { request, report } => {
                 if let Some(Answer::Connect(answer)) = self.answers.take(request) {
@@ -102,6 +106,7 @@ const fn refers_to_snapshot(output: &Output) -> bool {
         | Output::DepartedChanged
         | Output::Stopped(_)
         | Output::Granted { .. }
+        | Output::Excess { .. }
         | Output::Yield { .. }
         | Output::Ponged { .. }
         | Output::Published { .. }

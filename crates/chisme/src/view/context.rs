@@ -1,12 +1,12 @@
-//! Per-node state shared by the members in a view: round-trip times and the random number
-//! generator.
+//! Per-node state shared by the members in a view: round-trip times, the excess of each
+//! candidacy, and the random number generator.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use chisme_proto::Session;
+use chisme_proto::{Session, Subject};
 use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 
@@ -21,6 +21,8 @@ pub(crate) struct NodeContext(Arc<Shared>);
 struct Shared {
     /// The last known round-trip time to each member that is up.
     rtts: Mutex<BTreeMap<Session, Duration>>,
+    /// The proved number of participants, for each local candidacy whose bound they exceed.
+    excesses: Mutex<BTreeMap<Subject, usize>>,
     /// Used only for load balancing, so it need not be cryptographically secure.
     rng: Mutex<Xoshiro256PlusPlus>,
 }
@@ -29,7 +31,7 @@ impl NodeContext {
     /// Creates an empty context whose random number generator is seeded with `rng_seed`.
     pub(crate) fn new(rng_seed: u64) -> Self {
         let rng = Mutex::new(Xoshiro256PlusPlus::seed_from_u64(rng_seed));
-        Self(Arc::new(Shared { rtts: Mutex::default(), rng }))
+        Self(Arc::new(Shared { rtts: Mutex::default(), excesses: Mutex::default(), rng }))
     }
 
     pub(crate) fn set_rtt(&self, member: Session, rtt: Duration) {
@@ -42,6 +44,19 @@ impl NodeContext {
 
     pub(crate) fn rtt(&self, member: Session) -> Option<Duration> {
         lock(&self.0.rtts).get(&member).copied()
+    }
+
+    pub(crate) fn set_excess(&self, subject: Subject, proved: usize) {
+        let mut excesses = lock(&self.0.excesses);
+        match proved {
+            0 => excesses.remove(&subject),
+            _ => excesses.insert(subject, proved),
+        };
+    }
+
+    /// Returns how many participants are proved to run, or 0 if they are within their bound.
+    pub(crate) fn excess(&self, subject: &Subject) -> usize {
+        lock(&self.0.excesses).get(subject).copied().unwrap_or(0)
     }
 
     /// Locks the node's random number generator.

@@ -78,10 +78,15 @@ impl Job {
                 }
             }
         }
-        by_name.into_iter().map(|(name, candidates)| Self::new(name, &candidates, now)).collect()
+        let mut jobs = Vec::new();
+        for (name, candidates) in by_name {
+            let proved = snapshot.local().context.excess(&Subject::Job(name.to_owned()));
+            jobs.push(Self::new(name, &candidates, proved, now));
+        }
+        jobs
     }
 
-    fn new(name: &str, candidates: &[Candidate<'_>], now: SystemTime) -> Self {
+    fn new(name: &str, candidates: &[Candidate<'_>], proved: usize, now: SystemTime) -> Self {
         let all: Vec<Participant> = candidates.iter().map(|one| one.announced).collect();
         let term = all.iter().filter_map(|one| one.term).max();
         let leader = candidates.iter().find(|one| term.is_some() && one.announced.term == term);
@@ -91,7 +96,7 @@ impl Job {
         names.sort_by_key(|name| (Some(name) != leader.as_ref(), name.clone()));
         let voters = candidates.iter().filter(|one| one.is_responsive() && one.announced.is_voting);
 
-        let conflicts = Participant::conflicts(&all);
+        let conflicts = Participant::conflicts(&all, proved);
         let mut problems: Vec<JobProblem> = conflicts.into_iter().map(JobProblem::Quorum).collect();
         problems.extend(two_leaders(candidates));
         problems.extend(term.and_then(|term| future_term(term, now)));
@@ -101,7 +106,7 @@ impl Job {
             term,
             candidates: names,
             voters: voters.count(),
-            majority: Participant::majority(&all),
+            majority: Participant::majority(&all, proved),
             lease: all.iter().map(|one| one.lease.length()).max().unwrap_or_default(),
             problems,
         }
