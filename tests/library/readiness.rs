@@ -256,8 +256,9 @@ async fn absent_named_seed_on_the_same_host_does_not_block_readiness() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn seed_that_ignored_the_node_and_has_exited_counts_only_if_seeds_are_required() {
-    for (require_seeds, expected) in [(false, secs(20)..secs(43)), (true, secs(68)..secs(90))] {
+async fn seed_that_ignored_the_node_and_has_exited_counts_for_a_minute() {
+    let expected = secs(68)..secs(90);
+    for require_seeds in [false, true] {
         let network = Network::new(1);
         let stranger = start(without_seeds(&network, "a").cookie(other_cookie())).await;
         let started = tokio::time::Instant::now();
@@ -283,5 +284,20 @@ async fn later_seed_with_another_cookie_stops_a_first_node_unless_that_was_its_o
         later.send_replace(vec![Contact::from(stranger.local_addrs()[0])]);
         sleep(secs(40)).await;
         assert_eq!(node.readiness().is_ok(), stays_ready, "{first_seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_start_together_wait_only_until_no_seed_can_reject_them() {
+    for (situation, limit) in [
+        ("no answer for 8 s, and a closed TCP port at each seed", millis(700)),
+        ("no answer for 8 s, and a seed that is silent or sends no greeting on TCP", millis(3_700)),
+        ("a DNS timeout or server failure, or a seed file or command that fails", millis(200)),
+    ] {
+        let network = Network::new(1);
+        let (builder, _) = set_up(situation, &network).await;
+        let node = start(builder).await;
+        let _peer = start(without_seeds(&network, "y").seed("z")).await;
+        node.wait_for_members(2, limit).await.expect(situation);
     }
 }

@@ -101,9 +101,9 @@ async fn first_release_with_a_job_and_keys_rolls_out() {
 
 #[tokio::test(start_paused = true)]
 async fn replicas_with_a_wrong_cookie_stop_the_rollout() {
-    // Several such replicas form a cluster of their own, unless they require their seeds.
-    for (hosts, requires_seeds) in [(&["c"][..], false), (&["c", "d"], true)] {
-        let quorum = Quorum::majority_of(5);
+    for (hosts, requires_seeds) in [(&["c"][..], false), (&["c", "d"], false), (&["c", "d"], true)]
+    {
+        let quorum = Quorum::majority_of(3);
         let lab = Lab::of(1, 2, &replica(quorum)).await;
         sleep(secs(5)).await;
         let mut replicas = Vec::new();
@@ -117,7 +117,8 @@ async fn replicas_with_a_wrong_cookie_stop_the_rollout() {
         }
         for (candidacy, owners) in &replicas {
             timeout(secs(60), candidacy.ready()).await.expect_err("the candidate keeps waiting");
-            assert!(!candidacy.is_ready() && !owners.is_ready());
+            assert!(!candidacy.is_ready() && !owners.is_ready() && !owners.has_majority());
+            timeout(secs(10), candidacy.elected()).await.expect_err("nobody is elected");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! With `require_seeds`, a node becomes ready only in the right cluster. In these tests, the seed
-//! resolves to every node, like a Kubernetes headless service.
+//! A node becomes ready only in the right cluster. In these tests, the seed resolves to every node,
+//! like a Kubernetes headless service, and odd random seeds turn on `require_seeds`.
 
 use std::assert_matches;
 
@@ -20,7 +20,7 @@ fn machines(seed: u64) -> SimCluster {
     }
     let all = [&BAD[..], &GOOD].concat();
     for label in &all {
-        cluster.setup(label).config.require_seeds = true;
+        cluster.setup(label).config.require_seeds = seed % 2 == 1;
     }
     cluster.set_seed_nodes(&all);
     cluster

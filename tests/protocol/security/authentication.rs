@@ -1,7 +1,7 @@
 //! A node with the wrong cookie or cluster name gets no answer, and an advertised address cannot be
 //! used for traffic amplification.
 
-use chisme_proto::{ContactResult, Event, Rejection, Warning};
+use chisme_proto::{ContactResult, Event, Greeting, Rejection, Warning};
 use chisme_sim::{Setup, SimCluster, few_seeds, keys, secs};
 
 use crate::fixtures::with_stranger;
@@ -14,7 +14,8 @@ fn assert_no_answer(seed: u64, change: impl Fn(&mut Setup)) {
     cluster.assert_quiet(since, &[]);
     assert!(cluster.up_view("stranger").is_empty());
     let report = cluster.report("stranger", request).expect("an answer");
-    assert!(report.iter().all(|contact| contact.result == ContactResult::NoGreeting), "{report:?}");
+    let ignored = ContactResult::Ignored(Greeting::Ready);
+    assert!(report.iter().all(|contact| contact.result == ignored), "{report:?}");
 
     let stranger = cluster.address("stranger");
     let answers = cluster.recorded().iter().filter(|d| d.to == stranger).count();

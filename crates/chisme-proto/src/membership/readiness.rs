@@ -103,8 +103,15 @@ pub(crate) struct Facts<'a> {
     pub(crate) members: &'a Members,
     /// Whether members are unreachable, and none answers.
     pub(crate) is_cut_off: bool,
-    /// Each seed address with its finding.
-    pub(crate) seeds: Vec<(SocketAddr, &'a ContactResult)>,
+    pub(crate) seeds: Vec<Seed<'a>>,
+}
+
+/// What is known about one seed address.
+pub(crate) struct Seed<'a> {
+    pub(crate) addr: SocketAddr,
+    pub(crate) finding: &'a ContactResult,
+    /// Whether a dial is under way, and its TCP probe has found no node.
+    pub(crate) seems_vacant: bool,
 }
 
 /// The state, and the past evidence that still counts.
@@ -114,6 +121,8 @@ pub(crate) struct Readiness {
     started: Instant,
     /// The most conclusive lookup so far, so that a later DNS outage changes nothing.
     lookup: Lookup,
+    /// Whether any lookup has ended, even in failure.
+    has_looked_up: bool,
     /// Whether this node has started the cluster. A misconfigured seed that appears later must not
     /// make such a node unready.
     is_founder: bool,
@@ -136,7 +145,7 @@ enum LastRefusal {
     },
 }
 
-/// A ready seed that has ignored this node or a peer. It is only recorded with `require_seeds`.
+/// A ready seed that has ignored this node or a peer.
 #[derive(Clone, Copy, Debug)]
 struct Rejection {
     seed: SocketAddr,
@@ -149,6 +158,7 @@ impl Readiness {
             state: State::Searching { why: NotReady::SeedsUnresolved, listed: None },
             started: now,
             lookup: Lookup::Unanswered,
+            has_looked_up: false,
             is_founder: false,
             has_waited_for_peers: false,
             refusal: None,
@@ -178,6 +188,7 @@ impl Readiness {
     fn remember(&mut self, evidence: Evidence, facts: &Facts<'_>) {
         let requires_seeds = facts.config.require_seeds;
         self.rejection.take_if(|rejection| rejection.until <= facts.now);
+        self.has_looked_up |= matches!(evidence, Evidence::LookedUp(_));
         match evidence {
             Evidence::LookedUp(Lookup::Unanswered) => {}
             Evidence::LookedUp(Lookup::Missing) if requires_seeds => {
@@ -188,10 +199,10 @@ impl Readiness {
                 // A seed that has rejected this node may be unlisted only while it restarts.
                 self.is_founder |= facts.is_only_seed() && self.rejection.is_none();
             }
-            Evidence::IgnoredBy(seed) if requires_seeds => {
+            Evidence::IgnoredBy(seed) => {
                 self.rejection = Some(Rejection { seed, until: facts.now + REJECTION_MEMORY });
             }
-            Evidence::PeerRejected(SeedRejection { seed, seconds }) if requires_seeds => {
+            Evidence::PeerRejected(SeedRejection { seed, seconds }) => {
                 let until = facts.now + Duration::from_secs(seconds.into()).min(REJECTION_MEMORY);
                 if self.rejection.is_none_or(|known| known.until < until) {
                     self.rejection = Some(Rejection { seed, until });
@@ -226,9 +237,7 @@ impl Readiness {
             (_, NameLost) => Searching { why: NotReady::Refused, listed: None },
 
             // Fetch the list again, because a list from an unready member may be incomplete.
-            (Searching { .. } | Doubting(_), Accepted) if config.require_seeds => {
-                FetchingMembers { since: now }
-            }
+            (Searching { .. } | Doubting(_), Accepted) => FetchingMembers { since: now },
             (Searching { why, listed: None }, ListComplete) => Searching { why, listed: Some(now) },
             (Searching { listed, .. }, Changed) => match (self.obstacle(facts), listed) {
                 (Some(why), _) => Searching { why, listed },
@@ -272,7 +281,7 @@ impl Readiness {
     fn obstacle(&self, facts: &Facts<'_>) -> Option<NotReady> {
         if facts.has_peer() {
             // Two nodes with the same wrong cookie find each other, so a peer is no proof.
-            return if facts.config.require_seeds { self.seed_obstacle(facts) } else { None };
+            return self.seed_obstacle(facts);
         }
         if self.refusal.is_some() {
             return Some(NotReady::Refused);
@@ -298,14 +307,18 @@ impl Readiness {
         if let Some(rejection) = self.rejection {
             return Some(NotReady::SeedIgnoresNode(rejection.seed));
         }
+        // By default, a node with peers waits only to learn whether a seed rejects it.
+        let is_lenient = facts.has_peer() && !facts.config.require_seeds;
         let mut obstacle = match self.lookup {
             Lookup::Answered => None,
             Lookup::Missing if facts.has_peer() => None,
+            // The name servers may run on the hosts that are starting.
+            Lookup::Unanswered if is_lenient && self.has_looked_up => None,
             Lookup::Missing | Lookup::Unanswered => Some(NotReady::SeedsUnresolved),
         };
         // Silence may mean that this node's own network is down, unless another node was heard.
         let trusts_silence = !facts.config.require_seeds || facts.has_peer() || facts.is_greeted();
-        for &(addr, finding) in &facts.seeds {
+        for &Seed { addr, finding, seems_vacant } in &facts.seeds {
             let is_settled = match finding {
                 ContactResult::Refused(_) => return Some(NotReady::Refused),
                 ContactResult::Ignored(Greeting::Ready) => {
@@ -322,11 +335,13 @@ impl Readiness {
                 ContactResult::NoGreeting => trusts_silence || facts.is_own_host(addr),
                 // Without a peer, the finding is outdated, and the seed will be dialled again.
                 ContactResult::Joined(_) | ContactResult::AlreadyKnown(_) => facts.has_peer(),
+                ContactResult::Pending if is_lenient && seems_vacant => true,
+                ContactResult::NoAnswer if is_lenient => true,
+                ContactResult::NotAllowed => facts.has_peer(),
                 // An unusable address, such as 0.0.0.0, is never dialled.
-                ContactResult::Pending
-                | ContactResult::NoAnswer
-                | ContactResult::NotAllowed
-                | ContactResult::TooManyDials => facts.has_peer() && !is_usable(addr),
+                ContactResult::Pending | ContactResult::NoAnswer | ContactResult::TooManyDials => {
+                    facts.has_peer() && !is_usable(addr)
+                }
             };
             if !is_settled {
                 obstacle = obstacle.or(Some(NotReady::SeedsSilent));
@@ -392,8 +407,8 @@ impl Readiness {
     }
 
     /// Returns whether the node must keep trying its seeds, even if it has peers.
-    pub(crate) fn awaits_acceptance(&self, config: &Config) -> bool {
-        config.require_seeds && self.protocol_state() == NodeState::Joining
+    pub(crate) fn awaits_acceptance(&self) -> bool {
+        self.protocol_state() == NodeState::Joining
     }
 
     pub(crate) const fn awaits_member_list(&self) -> bool {
@@ -443,11 +458,11 @@ impl Facts<'_> {
     /// Returns whether the seeds resolve to this node, and to nothing else.
     fn is_only_seed(&self) -> bool {
         let own = &ContactResult::Ourselves;
-        !self.seeds.is_empty() && self.seeds.iter().all(|(_, finding)| *finding == own)
+        !self.seeds.is_empty() && self.seeds.iter().all(|seed| seed.finding == own)
     }
 
     fn is_greeted(&self) -> bool {
-        self.seeds.iter().any(|(_, finding)| matches!(finding, ContactResult::Ignored(_)))
+        self.seeds.iter().any(|seed| matches!(seed.finding, ContactResult::Ignored(_)))
     }
 
     fn is_below_own(&self, seed: SocketAddr) -> bool {

@@ -55,22 +55,25 @@ impl World {
         }
     }
 
-    /// Simulates reading the greeting from a seed's TCP port. Does nothing unless the probing node
-    /// has `require_seeds` set.
+    /// Simulates reading the greeting from a seed's TCP port.
     pub(super) fn probe_seed(&mut self, host: usize, addr: SocketAddr) {
-        if !self.hosts[host].setup.config.require_seeds {
-            return;
-        }
         let to = self.tcp_route(host, addr).machine;
         let mut port = SeedPort::Silent;
         let mut after = SEGMENT_TIMEOUT;
         if to != NOBODY
+            && self.hosts[to].is_on
+            && self.network.tcp(host, to, self.now) != Some(Tcp::Block)
             && let (Some(there), Some(back)) = (self.segment(host, to), self.segment(to, host))
-            && let Some(process) = &self.hosts[to].process
-            && process.frozen == 0
         {
-            port = process.node.greeting().map_or(SeedPort::Silent, SeedPort::Node);
-            after = there + back;
+            let found = match &self.hosts[to].process {
+                None => Some(SeedPort::Closed),
+                Some(process) if process.frozen > 0 => None,
+                Some(process) => process.node.greeting().map(SeedPort::Node),
+            };
+            if let Some(found) = found {
+                port = found;
+                after = there + back;
+            }
         }
         let run = self.hosts[host].run;
         self.schedule(self.now + after, Scheduled::SeedProbed { host, run, addr, port });

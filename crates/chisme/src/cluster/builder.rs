@@ -213,15 +213,13 @@ impl Builder {
         self
     }
 
-    /// Sets whether the node must verify that it is in the right cluster before it is
-    /// [ready](Cluster::readiness). Default: false.
+    /// Sets whether a node that has met nobody waits for its seeds, instead of starting a cluster.
+    /// Default: false.
     ///
-    /// The node is then ready when a ready node has accepted it, or when it has tried its seeds and
-    /// none rejects it. While it reaches nobody, it also waits for silent seeds. Enable this
-    /// setting if the seeds list all running nodes, as a Kubernetes headless service does.
-    ///
-    /// When disabled, any peer will do. The node also starts a new cluster if the seed names do not
+    /// By default, the node becomes [ready](Cluster::readiness) on its own if the seed names do not
     /// exist, or if all seeds are silent. A network partition during startup can look the same.
+    /// Enable this setting if the seeds list all running nodes, as a Kubernetes headless service
+    /// does.
     pub fn require_seeds(mut self, require_seeds: bool) -> Self {
         self.require_seeds = require_seeds;
         self

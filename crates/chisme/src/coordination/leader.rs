@@ -140,8 +140,8 @@ impl Candidacy {
     /// counts from when the node is ready. The wait does not depend on other candidates, so it also
     /// ends in the first release that has this job. Cancel safe.
     ///
-    /// Combine it with [`require_seeds`](crate::Builder::require_seeds), so that replicas with a
-    /// wrong cookie or unreachable seeds keep waiting, and stop the rollout.
+    /// Replicas with a wrong cookie keep waiting, and so stop the rollout. With
+    /// [`require_seeds`](crate::Builder::require_seeds), so does a replica that reaches no seed.
     ///
     /// # Errors
     /// [`Stopped`] if the node has stopped or is leaving.

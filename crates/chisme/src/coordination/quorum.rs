@@ -62,8 +62,6 @@ impl Quorum {
     ///   three leases, about 7 s by default.
     /// - If one replica of a pair freezes, the other neither leads nor owns keys until the frozen
     ///   replica is reported down, about 12 s after the freeze. That includes its own keys.
-    /// - Two replicas with the same wrong cookie elect a second leader, unless they
-    ///   [require their seeds](crate::Builder::require_seeds).
     pub const fn allow_split_brain() -> Self {
         Self { mode: QuorumMode::AllowSplitBrain, lease: LeaseTime::DEFAULT.length() }
     }

@@ -103,9 +103,8 @@ pub(crate) struct AgentArgs {
     /// `none` disables seeding. [default: $CLUSTER_DNS_NAME, else malla.local]
     #[arg(long, visible_alias = "seed", value_name = "SEED", num_args = 1.., help_heading = "Network")]
     pub(crate) connect: Vec<SeedList>,
-    /// Report ready only when a ready node has accepted the agent, or when it has tried its seeds
-    /// and none rejects it. An agent without peers also waits for unresponsive seeds. Enable this
-    /// if the seeds list all running nodes, as on Kubernetes.
+    /// Do not start a new cluster if the seeds are silent or their names do not exist, but wait for
+    /// them. Enable this if the seeds list all running nodes, as on Kubernetes.
     #[arg(long, value_name = "BOOL", default_value_t = false, help_heading = "Network")]
     #[arg(action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true", value_parser = values::switch)]
     pub(crate) require_seeds: bool,
