@@ -1,5 +1,6 @@
 //! Discovery results while the agent is joining or cut off, and after a member crashes.
 
+use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
@@ -60,7 +61,7 @@ fn joining_agent_answers_with_errors() {
 
 #[test]
 #[ignore = "slow: waits for real timeouts"]
-fn agent_that_gives_up_on_its_seeds_answers_with_empty_lists_and_says_why() {
+fn agent_whose_seeds_have_closed_ports_answers_with_empty_lists_and_says_why() {
     let loopback = Loopback::new();
     let http = loopback.http(2).to_string();
     let spec = Spec::named("n2").bind(&loopback.at(2)).seeds(&[&loopback.at(1)]);
@@ -74,6 +75,31 @@ fn agent_that_gives_up_on_its_seeds_answers_with_empty_lists_and_says_why() {
     let status = agent.status();
     assert!(status["problems"].to_string().contains(&loopback.at(1)), "{status}");
     agent.expect_log(&["WARN", "no seed answers", &loopback.at(1)]);
+}
+
+#[test]
+#[ignore = "slow: waits for real timeouts"]
+fn agent_with_a_silent_seed_offers_only_its_own_instances_until_the_stale_timeout() {
+    let loopback = Loopback::new();
+    let _sends_no_greeting = TcpListener::bind(loopback.at(1)).expect("the port is free");
+    let start = |number: u8, stale_timeout: &str| {
+        let spec = Spec::named(&format!("n{number}")).bind(&loopback.at(number));
+        spec.seeds(&[&loopback.at(1)]).args(&["--stale-timeout", stale_timeout]).start_ready()
+    };
+    let (patient, hasty) = (start(2, "1h"), start(3, "10s"));
+    let api = Api::of(patient.dir());
+    put(&patient, "/v1/services/own", &json!({ "port": 80 }));
+    until("the agent offers its instance", || api.get("/v1/health/service/own").status == 200);
+    assert_eq!(health(&api, "own"), [("own".to_owned(), true)]);
+    for path in ["/v1/health/service/web", "/v1/instances/web", "/v1/catalog/services"] {
+        assert_eq!(api.get(path).status, 503, "{path}");
+    }
+    let status = patient.status();
+    assert!(status["problems"].to_string().contains("--stale-timeout"), "{status}");
+
+    until("the time has passed", || Api::of(hasty.dir()).get("/v1/instances/web").body == "[]");
+    hasty.run(&["connect", &loopback.at(2)]).expect_success();
+    until("a peer has joined", || api.get("/v1/instances/web").body == "[]");
 }
 
 #[test]

@@ -104,19 +104,22 @@ pub struct Contact {
     /// If set, join only the node with this name. If a different node answers, it is asked for the
     /// address of the wanted node.
     pub wanted_name: Option<NodeName>,
+    /// Whether the address comes from the agent's built-in seed, where nobody expects a node.
+    #[doc(hidden)]
+    pub is_guess: bool,
 }
 
 impl Contact {
     /// Returns a contact that leads only to the node called `name`.
     pub const fn named(addr: SocketAddr, name: NodeName) -> Self {
-        Self { addr, wanted_name: Some(name) }
+        Self { addr, wanted_name: Some(name), is_guess: false }
     }
 }
 
 /// Any node at this address will do.
 impl From<SocketAddr> for Contact {
     fn from(addr: SocketAddr) -> Self {
-        Self { addr, wanted_name: None }
+        Self { addr, wanted_name: None, is_guess: false }
     }
 }
 

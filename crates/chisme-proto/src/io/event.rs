@@ -148,6 +148,9 @@ pub struct Connectivity {
     /// Whether the node has no obstacle except that it has not synced with the peers that it had
     /// before its restart. It is ready only once it has given up on them.
     pub misses_former_peers: bool,
+    /// Whether the node is ready without having met anybody, although a seed is silent. A cluster
+    /// may exist behind a partition or a firewall.
+    pub has_silent_seed: bool,
     /// Why the node is joining or stopped. None in every other state.
     pub not_ready: Option<NotReady>,
 }

@@ -112,6 +112,8 @@ pub(crate) struct Seed<'a> {
     pub(crate) finding: &'a ContactResult,
     /// Whether a dial is under way, and its TCP probe has found no node.
     pub(crate) seems_vacant: bool,
+    /// Whether the address is only a guess, so that its silence hides no cluster.
+    pub(crate) is_guess: bool,
 }
 
 /// The state, and the past evidence that still counts.
@@ -129,6 +131,7 @@ pub(crate) struct Readiness {
     /// Whether this node has reached `NotReady::FormerPeers` without `require_seeds`, and has not
     /// joined since.
     has_waited_for_peers: bool,
+    has_silent_seed: bool,
     refusal: Option<LastRefusal>,
     rejection: Option<Rejection>,
 }
@@ -161,6 +164,7 @@ impl Readiness {
             has_looked_up: false,
             is_founder: false,
             has_waited_for_peers: false,
+            has_silent_seed: false,
             refusal: None,
             rejection: None,
         }
@@ -175,6 +179,7 @@ impl Readiness {
             next = self.next(evidence, facts);
         }
         self.state = next;
+        self.has_silent_seed = facts.has_silent_seed();
         if facts.config.require_seeds && matches!(next, State::First | State::MissingPeers) {
             self.is_founder = true;
         }
@@ -318,7 +323,7 @@ impl Readiness {
         };
         // Silence may mean that this node's own network is down, unless another node was heard.
         let trusts_silence = !facts.config.require_seeds || facts.has_peer() || facts.is_greeted();
-        for &Seed { addr, finding, seems_vacant } in &facts.seeds {
+        for &Seed { addr, finding, seems_vacant, .. } in &facts.seeds {
             let is_settled = match finding {
                 ContactResult::Refused(_) => return Some(NotReady::Refused),
                 ContactResult::Ignored(Greeting::Ready) => {
@@ -434,6 +439,11 @@ impl Readiness {
         }
     }
 
+    /// Returns whether the node has started a cluster, although a silent seed may hide another.
+    pub(crate) fn is_first_beside_silent_seed(&self) -> bool {
+        self.has_silent_seed && self.protocol_state() == NodeState::First
+    }
+
     /// Returns whether the node is joining, and a refusal or the loss of its name still counts.
     pub(crate) fn is_refused(&self) -> bool {
         self.refusal.is_some() && self.protocol_state() == NodeState::Joining
@@ -459,6 +469,11 @@ impl Facts<'_> {
     fn is_only_seed(&self) -> bool {
         let own = &ContactResult::Ourselves;
         !self.seeds.is_empty() && self.seeds.iter().all(|seed| seed.finding == own)
+    }
+
+    fn has_silent_seed(&self) -> bool {
+        let mut silent = self.seeds.iter().filter(|one| *one.finding == ContactResult::NoGreeting);
+        silent.any(|seed| !seed.is_guess && !self.is_own_host(seed.addr))
     }
 
     fn is_greeted(&self) -> bool {

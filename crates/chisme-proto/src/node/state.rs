@@ -23,6 +23,7 @@ impl Node {
             state_since: self.local.state_since,
             is_refused: self.local.readiness.is_refused(),
             misses_former_peers: self.local.readiness.misses_former_peers(&self.config),
+            has_silent_seed: self.local.readiness.is_first_beside_silent_seed(),
             not_ready,
         }
     }

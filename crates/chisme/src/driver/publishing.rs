@@ -43,6 +43,7 @@ pub(crate) struct Publisher {
     /// The node's state and readiness after the previous input, to detect changes.
     state: NodeState,
     pub(super) not_ready: Option<NotReady>,
+    has_silent_seed: bool,
     strangers: Strangers,
     /// Why the node stopped. This is set before a clean shutdown, so if it is still `None` on drop,
     /// the node is reported as crashed.
@@ -73,6 +74,7 @@ impl Publisher {
             expires: None,
             state: NodeState::default(),
             not_ready: None,
+            has_silent_seed: false,
             strangers: Strangers::default(),
             stop_reason: None,
         }
@@ -170,13 +172,15 @@ impl Driver {
     /// members. Call this only after draining the node's outputs.
     pub(super) fn publish_eventless_changes(&mut self, connectivity: Connectivity) {
         let has_state_changed = connectivity.state != self.publisher.state
-            || connectivity.not_ready != self.publisher.not_ready;
+            || connectivity.not_ready != self.publisher.not_ready
+            || connectivity.has_silent_seed != self.publisher.has_silent_seed;
         let has_departed_changed = take(&mut self.publisher.has_departed_changed);
         if !has_state_changed && !has_departed_changed {
             return;
         }
         self.publisher.state = connectivity.state;
         self.publisher.not_ready = connectivity.not_ready;
+        self.publisher.has_silent_seed = connectivity.has_silent_seed;
         self.publish();
         self.publisher.snapshots.modify(|published| {
             published.update(&self.node, &self.clock, Vec::new());

@@ -4,7 +4,8 @@
 //! node's state:
 //!
 //! - While the node is joining, the catalog is [`Unavailable`], so proxies keep their backends.
-//! - While a restarted node waits for its former peers, it answers only with the instances it has.
+//! - While a restarted node waits for its former peers, or a lone node's seeds are silent, it
+//!   answers only with the instances it has.
 //! - While any member's record is missing, a service with no known instances is [`Unavailable`].
 //!
 //! Which instances are listed, and which of them get requests, is decided by
@@ -30,7 +31,7 @@ pub(crate) enum Unavailable {
     #[error("the agent has not joined its cluster, and does not know its services: {0}")]
     NotReady(NotReady),
     #[error(
-        "the agent has not met its former peers since its restart, and does not know their services"
+        "the agent has not met its seeds or former peers, and does not know their services: see `chisme status`"
     )]
     MissesPeers,
     #[error(
@@ -43,8 +44,8 @@ pub(crate) enum Unavailable {
 #[derive(Clone, Debug)]
 pub(crate) struct Listing {
     pub(crate) snapshot: Arc<Snapshot>,
-    /// False if the agent has restarted within the stale timeout, and has not met its former peers.
-    /// The listed instances are valid, but there may be more.
+    /// False if the agent has started within the stale timeout, and misses its former peers or a
+    /// silent seed. The listed instances are valid, but there may be more.
     pub(crate) is_complete: bool,
 }
 
@@ -87,14 +88,14 @@ impl Listing {
 #[derive(PartialEq, Eq)]
 enum Knowledge {
     Complete,
-    /// The peers from before the agent's restart may have more services.
+    /// Silent seeds, or the peers from before the agent's restart, may have more services.
     Partial,
 }
 
 /// Returns how much the node knows, or fails if it should answer no query at all.
 fn knowledge(cluster: &Cluster) -> Result<Knowledge, Unavailable> {
     let connectivity = cluster.connectivity();
-    if !connectivity.misses_former_peers {
+    if !connectivity.misses_former_peers && !connectivity.has_silent_seed {
         return match connectivity.not_ready {
             None => Ok(Knowledge::Complete),
             Some(why) => Err(Unavailable::NotReady(why)),

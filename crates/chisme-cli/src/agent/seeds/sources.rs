@@ -71,7 +71,13 @@ impl SeedSource for DefaultSeed {
     }
 
     fn contacts(&self) -> SeedFuture<'_> {
-        Box::pin(async { self.0.contacts().await.map_err(|_| SeedError::NoSuchName) })
+        Box::pin(async {
+            let mut contacts = self.0.contacts().await.map_err(|_| SeedError::NoSuchName)?;
+            for contact in &mut contacts {
+                contact.is_guess = true;
+            }
+            Ok(contacts)
+        })
     }
 
     fn full_names(&self) -> Vec<String> {

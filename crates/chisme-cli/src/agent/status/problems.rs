@@ -13,11 +13,16 @@ use chisme::{NodeState, Snapshot};
 
 use super::notices::CUT_OFF_TEXT;
 use crate::agent::AgentState;
+use crate::agent::catalog::Listing;
 use crate::api::members::describe_contacts;
 use crate::api::status::StatusReport;
 
 const MEMBER_LIMIT_TEXT: &str =
     "the cluster has reached --max-members: raise it to the same value on all nodes";
+
+const PARTIAL_TEXT: &str = "this node has not met its seeds or former peers, so it offers only its \
+    own instances, and answers other queries with an error until a peer joins or --stale-timeout has \
+    passed";
 
 /// Returns operator-facing descriptions of the agent's current problems.
 pub(super) async fn list(
@@ -27,6 +32,9 @@ pub(super) async fn list(
 ) -> Vec<String> {
     let snapshot = agent.cluster.snapshot();
     let mut problems = connectivity(report);
+    if Listing::of(&agent.cluster).is_ok_and(|listing| !listing.is_complete) {
+        problems.push(PARTIAL_TEXT.to_owned());
+    }
     // Nobody has said that the default seed exists.
     if report.up == 1 && !agent.origins.lock().is_seed_default {
         problems.extend(unresolved_seeds(status));

@@ -161,7 +161,8 @@ pub(crate) struct AgentArgs {
         help_heading = "Discovery"
     )]
     pub(crate) prefer: Vec<String>,
-    /// How long an isolated agent keeps serving its last known service instances.
+    /// How long an isolated agent keeps serving its last known service instances, and how long one
+    /// with silent seeds refuses to say that a service does not exist.
     #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = "5m", help_heading = "Discovery")]
     pub(crate) stale_timeout: Duration,
     /// How long the instances of a down member, and programs that have crashed under `chisme run`,

@@ -23,7 +23,7 @@ fn every_hello_is_long_enough() {
         let wanted_name = Some(name.clone());
         let mut net = Network::checked();
         net.start_with(1, |setup| setup.identity.name = name);
-        let contacts = vec![Contact { addr: addr(2), wanted_name }];
+        let contacts = vec![Contact { addr: addr(2), wanted_name, is_guess: false }];
         net.command(1, Command::Connect { request: RequestId(1), contacts });
         for Datagram { bytes, .. } in &net.sent {
             assert!((448..=envelope::MAX_DATAGRAM).contains(&bytes.len()), "{}", bytes.len());
