@@ -147,7 +147,7 @@ async fn start_node(dir: &Path) -> Arc<AgentState> {
 pub(crate) fn agent_state(cluster: Cluster, dir: &Path) -> Arc<AgentState> {
     let resolver = ResolverSettings::with_nameservers(vec![NO_NAME_SERVER]);
     let dialer = Dialer::new(Resolver::new(resolver));
-    let files = StateFiles { in_runtime_dir: dir.join("state"), in_data_dir: None };
+    let files = StateFiles::new(dir.join("state"));
     let registry = Registry::start(
         cluster.clone(),
         DesiredState::default(),
@@ -168,6 +168,7 @@ pub(crate) fn agent_state(cluster: Cluster, dir: &Path) -> Arc<AgentState> {
         cookie_file: Arc::default(),
         reload: ReloadHandle::new(None).0,
         token_file: None,
+        data_dir_problem: None,
     };
     AgentState::new(cluster, registry, setup)
 }

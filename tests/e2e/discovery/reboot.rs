@@ -1,13 +1,16 @@
-//! With `--data-dir`, a reboot keeps what the operator has decided.
+//! A reboot keeps what the operator has decided.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::process::Command;
 
 use serde_json::{Value, json};
 
 use super::fixtures::{AgentFixture, put};
-use crate::harness::{Agent, Spec, temp_dir, until};
+use crate::harness::cli::{CHISME, chisme_json};
+use crate::harness::run::clean;
+use crate::harness::{Agent, Loopback, Program, Spec, chisme, temp_dir, until};
 
 fn data_dir(path: &Path) -> [&str; 2] {
     ["--data-dir", path.to_str().expect("valid UTF-8")]
@@ -165,4 +168,71 @@ fn data_directory_that_others_can_write_is_refused() {
     fs::set_permissions(disk.path(), Permissions::from_mode(0o777)).expect("set permissions");
     let refused = Spec::named("n1").no_seeds().args(&data_dir(disk.path())).run();
     assert!(refused.stderr.contains("chmod 700"), "{refused}");
+}
+
+/// An agent without `--runtime-dir` and `--data-dir`, on a host that has just booted.
+struct Booted {
+    program: Program,
+    session_dir: tempfile::TempDir,
+}
+
+impl Booted {
+    fn start(loopback: &Loopback, home: &Path) -> Self {
+        let session_dir = temp_dir();
+        let mut command = Command::new(CHISME);
+        clean(&mut command).env("HOME", home).env("XDG_RUNTIME_DIR", session_dir.path());
+        command.env("CHISME_COOKIE", "c0".repeat(32));
+        command.args([
+            "agent",
+            "--name=n1@chisme.test",
+            "--connect=none",
+            "--bind",
+            &loopback.at(1),
+        ]);
+        let booted = Self { program: Program::start(&mut command), session_dir };
+        until("the agent responds", || chisme(&booted.dir(), &["status"]).succeeded());
+        booted
+    }
+
+    fn dir(&self) -> std::path::PathBuf {
+        self.session_dir.path().join("chisme")
+    }
+
+    fn status(&self) -> Value {
+        chisme_json(&self.dir(), &["status", "--json"])
+    }
+
+    fn begin_maintenance(&self) {
+        chisme(&self.dir(), &["maintenance", "on", "--reason", "disk"]).expect_success();
+    }
+}
+
+#[test]
+fn default_data_directory_survives_a_reboot_and_goes_with_a_leave() {
+    let (loopback, home) = (Loopback::new(), temp_dir());
+    Booted::start(&loopback, home.path()).begin_maintenance();
+    let mut booted = Booted::start(&loopback, home.path());
+    assert_eq!(booted.status()["maintenance"], "disk");
+
+    let folder = home.path().join(".local/state/chisme/n1@chisme.test");
+    assert!(folder.exists());
+    chisme(&booted.dir(), &["leave"]).expect_success();
+    assert!(!folder.exists());
+    assert_eq!((booted.program.expect_end(), folder.exists()), (Some(0), false));
+}
+
+#[test]
+fn unusable_default_data_directory_is_only_a_problem() {
+    let (loopback, home) = (Loopback::new(), temp_dir());
+    let booted = Booted::start(&loopback, home.path());
+    let expect_problem = |booted: Booted| {
+        booted.begin_maintenance();
+        let status = booted.status();
+        assert!(status["problems"].to_string().contains("survive a reboot"), "{status}");
+    };
+    fs::remove_dir_all(home.path().join(".local")).expect("remove the directory");
+    fs::write(home.path().join(".local"), "").expect("write the file");
+    expect_problem(booted);
+    expect_problem(Booted::start(&loopback, home.path()));
+    expect_problem(Booted::start(&loopback, Path::new("/nonexistent")));
 }

@@ -97,7 +97,11 @@ pub(crate) fn clean(command: &mut Command) -> &mut Command {
             command.env_remove(&key);
         }
     }
-    command.env("NO_COLOR", "1").env("HOME", "/nonexistent").env_remove("RUST_LOG")
+    command
+        .env("NO_COLOR", "1")
+        .env("HOME", "/nonexistent")
+        .env_remove("XDG_STATE_HOME")
+        .env_remove("RUST_LOG")
 }
 
 /// Drains a pipe on a separate thread so that the child never blocks on a full pipe.

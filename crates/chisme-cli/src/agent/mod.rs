@@ -70,6 +70,8 @@ pub(crate) struct AgentState {
     pub(crate) reload: ReloadHandle,
     /// The `--http-token-file`, if configured.
     pub(crate) token_file: Option<TokenFile>,
+    /// Why the default data directory is unusable, if it is.
+    pub(crate) data_dir_problem: Option<String>,
     /// Recently refused API requests and DNS queries.
     pub(crate) refusals: Arc<Refusals>,
 }
@@ -86,6 +88,7 @@ pub(crate) struct Setup {
     pub(crate) cookie_file: Arc<Mutex<CookieFile>>,
     pub(crate) reload: ReloadHandle,
     pub(crate) token_file: Option<TokenFile>,
+    pub(crate) data_dir_problem: Option<String>,
 }
 
 impl AgentState {
@@ -110,6 +113,7 @@ impl AgentState {
             cookie_laggards: Mutex::default(),
             reload: setup.reload,
             token_file: setup.token_file,
+            data_dir_problem: setup.data_dir_problem,
             refusals: Arc::new(Refusals::new()),
             cluster,
         })
@@ -118,6 +122,11 @@ impl AgentState {
     /// Leaves the cluster gracefully. From now on, changes to tags and services are refused.
     pub(crate) async fn leave(&self, departure: Departure) {
         self.registry.leave(departure).await;
-        self.candidacies.close_and_leave().await;
+        let remove_files = async {
+            if matches!(departure, Departure::ForGood) {
+                self.registry.remove_default_data_dir().await;
+            }
+        };
+        tokio::join!(self.candidacies.close_and_leave(), remove_files);
     }
 }

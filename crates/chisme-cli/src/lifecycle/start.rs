@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::control_socket::ControlSocket;
-use super::data_dir::DataDir;
+use super::data_dir::{DataDir, Storage};
 use super::event_output::{record_events, report_ready};
 use super::node_builder::{resolve_advertised, resolver_settings, start};
 use super::peer_marker::PeerMarker;
@@ -27,7 +27,6 @@ use crate::agent::cookies::file_versions::FileVersions;
 use crate::agent::cookies::origins::Origins;
 use crate::agent::cookies::state::CookieState;
 use crate::agent::cookies::watcher::CookieWatcher;
-use crate::agent::registry::files::StateFiles;
 use crate::agent::registry::handle::Registry;
 use crate::agent::registry::restore::{configuration, restore};
 use crate::agent::reload;
@@ -49,7 +48,6 @@ use crate::listener::descriptors;
 use crate::logging::log_writer::{FLUSH_TIMEOUT, LogWriter};
 use crate::process::os::disable_core_dumps;
 use crate::process::signals::{Signals, die_with_parent};
-use crate::runtime_dir::claim::Claim;
 use crate::runtime_dir::directory::RuntimeDir;
 use crate::runtime_dir::ended_leases;
 use crate::runtime_dir::node_file::NodeFile;
@@ -110,7 +108,7 @@ async fn run_node(
     let dir = RuntimeDir::open(runtime_dir.as_deref())?;
     let (claim, control_listener) = dir.claim(&settings.name)?;
     control_listener.set_nonblocking(true)?;
-    let (files, data_dir) = state_files(&settings, &claim)?;
+    let Storage { files, data_dir, problem } = Storage::open(&settings, &claim)?;
     let mut restored = restore(&files, configuration)?;
     let ended_holders = ended_leases::read(claim.socket());
     restored.state.release_leases(&ended_holders);
@@ -166,6 +164,7 @@ async fn run_node(
         cookie_file: Arc::clone(&cookies.file),
         reload,
         token_file: open_token_file(&settings).await,
+        data_dir_problem: problem,
     };
     let state = AgentState::new(cluster, registry.clone(), setup);
     report_ready(&state, stdout.as_ref());
@@ -204,21 +203,6 @@ async fn run_node(
         stop_servers(&state.registry, data_dir, &stop, servers).await;
     }
     exit_code(ended, state.cluster.name())
-}
-
-/// Locates the state file, and claims it in the data directory if there is one.
-fn state_files(
-    settings: &Settings,
-    claim: &Claim,
-) -> anyhow::Result<(StateFiles, Option<DataDir>)> {
-    let mut files = StateFiles { in_runtime_dir: claim.store_path(), in_data_dir: None };
-    let Some(path) = &settings.args.data_dir else { return Ok((files, None)) };
-    let data_dir = DataDir::open(path, &settings.name)?;
-    if let Some(notice) = &data_dir.notice {
-        tracing::warn!("{notice}");
-    }
-    files.in_data_dir = Some(data_dir.state_file.clone());
-    Ok((files, Some(data_dir)))
 }
 
 fn node_file(settings: &Settings, cluster: &Cluster) -> NodeFile {

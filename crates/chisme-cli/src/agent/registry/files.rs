@@ -30,6 +30,17 @@ pub(super) const MAX_ABSENCE: Duration = Duration::from_secs(30);
 pub(crate) struct StateFiles {
     pub(crate) in_runtime_dir: PathBuf,
     pub(crate) in_data_dir: Option<PathBuf>,
+    /// Whether the agent has chosen the data directory. Nobody has asked for it then, so a change
+    /// counts as saved even if only the runtime directory has it.
+    pub(crate) is_data_dir_default: bool,
+}
+
+/// A failed write of the state file.
+#[derive(Debug)]
+pub(super) struct WriteError {
+    pub(super) error: io::Error,
+    /// Whether the change counts as saved nevertheless.
+    pub(super) is_tolerated: bool,
 }
 
 /// How recent the content of a state file is.
@@ -42,6 +53,11 @@ pub(super) enum Age {
 }
 
 impl StateFiles {
+    /// Returns the paths of an agent that has no data directory.
+    pub(crate) const fn new(in_runtime_dir: PathBuf) -> Self {
+        Self { in_runtime_dir, in_data_dir: None, is_data_dir_default: false }
+    }
+
     /// Returns the path to which the state is saved.
     pub(super) fn path(&self) -> &Path {
         self.in_data_dir.as_ref().unwrap_or(&self.in_runtime_dir)
@@ -88,19 +104,21 @@ impl StateFiles {
 
     /// Replaces the state file, or removes it if `content` is `None`. In a data directory, the
     /// change survives a power loss once this has succeeded.
-    pub(super) fn write(&self, content: Option<&[u8]>) -> io::Result<()> {
+    pub(super) fn write(&self, content: Option<&[u8]>) -> Result<(), WriteError> {
         let written = self.try_write(content);
         match content {
             Some(_) => self.touch(),
             None => _ = fs::remove_file(self.running_marker()),
         }
+        let is_up_to_date = written.is_ok() || self.write_fallback(content);
         // Ignore errors: the marker may already be in the right state, or its disk be read-only.
-        if written.is_ok() || self.write_fallback(content) {
+        if is_up_to_date {
             _ = fs::remove_file(self.outdated_marker());
         } else {
             _ = File::create_new(self.outdated_marker());
         }
-        written
+        let is_tolerated = is_up_to_date && self.is_data_dir_default;
+        written.map_err(|error| WriteError { error, is_tolerated })
     }
 
     /// Uses the runtime directory while the data directory fails, so that at least a restart keeps
@@ -111,7 +129,7 @@ impl StateFiles {
         }
         let updated = update_file(&self.in_runtime_dir, content);
         // Without a file here, the next start reads the outdated one in the data directory.
-        updated.is_ok() && content.is_some()
+        updated.is_ok() && (content.is_some() || !self.path().exists())
     }
 
     fn try_write(&self, content: Option<&[u8]>) -> io::Result<()> {
@@ -214,7 +232,7 @@ mod tests {
     #[test]
     fn state_is_unattended_after_30_s_or_if_the_clock_was_set_back() {
         let dir = tempfile::tempdir().expect("create a temporary directory");
-        let files = StateFiles { in_runtime_dir: dir.path().join("a.saved"), in_data_dir: None };
+        let files = StateFiles::new(dir.path().join("a.saved"));
         assert!(!files.is_unattended());
         files.write(Some(b"state")).expect("write the file");
         let marker = File::open(files.running_marker()).expect("the marker exists");

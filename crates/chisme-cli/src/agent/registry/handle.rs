@@ -125,6 +125,18 @@ impl Registry {
         }
     }
 
+    /// Stops saving, and removes the data directory if the agent has chosen it. Otherwise each name
+    /// that was ever used would leave a folder in the user's home.
+    pub(crate) async fn remove_default_data_dir(&self) {
+        let Some(dir) = self.store.default_data_dir() else { return };
+        _ = self.store.close().await;
+        if let Err(error) = tokio::fs::remove_dir_all(&dir).await
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!("cannot remove {}: {error}", dir.display());
+        }
+    }
+
     /// Sets [`StateFiles::in_runtime_dir`], and rewrites any file that is missing.
     pub(crate) fn keep_saved_at(&self, path: PathBuf) {
         self.store.keep_at(path);
@@ -133,9 +145,7 @@ impl Registry {
     /// Describes any lost checks, and any failure to save the state, for the operator.
     pub(crate) fn problems(&self) -> Vec<String> {
         let mut problems = self.state().lost_checks();
-        if let Some(error) = self.store.error() {
-            problems.push(format!("tags and services may not survive a restart: {error}"));
-        }
+        problems.extend(self.store.problem());
         problems
     }
 }

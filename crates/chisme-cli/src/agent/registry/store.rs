@@ -13,7 +13,7 @@ use chisme_terminal::io_message;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::files::StateFiles;
+use super::files::{StateFiles, WriteError};
 use crate::agent::clock::within;
 use crate::agent::desired::state::DesiredState;
 use crate::agent::desired::step::Revision;
@@ -70,6 +70,8 @@ struct Progress {
     flushes: u64,
     /// The error from the last write, if it failed.
     error: Option<SaveError>,
+    /// Whether the last write counts despite its error.
+    is_tolerated: bool,
 }
 
 impl Store {
@@ -126,25 +128,43 @@ impl Store {
         // Ignore a closed channel, which means that the thread exited after its final write.
         let written = async { _ = progress.wait_for(|progress| progress.flushes >= number).await };
         within(SAVE_TIMEOUT, written).await.ok_or(SaveError::Timeout)?;
-        self.error().map_or(Ok(()), Err)
+        let progress = self.progress.borrow();
+        match &progress.error {
+            Some(error) if !progress.is_tolerated => Err(error.clone()),
+            _ => Ok(()),
+        }
     }
 
-    /// Returns the error from the last write, if it failed.
-    pub(super) fn error(&self) -> Option<SaveError> {
-        self.progress.borrow().error.clone()
+    /// Describes the failure of the last write, if it failed.
+    pub(super) fn problem(&self) -> Option<String> {
+        let progress = self.progress.borrow();
+        let error = progress.error.as_ref()?;
+        let event = if progress.is_tolerated { "reboot" } else { "restart" };
+        Some(format!("tags and services may not survive a {event}: {error}"))
+    }
+
+    /// Returns the data directory, if the agent has chosen it.
+    pub(super) fn default_data_dir(&self) -> Option<PathBuf> {
+        let files = &self.wanted.borrow().files;
+        let dir = files.in_data_dir.as_ref()?.parent()?;
+        files.is_data_dir_default.then(|| dir.to_owned())
     }
 }
 
 impl Progress {
-    fn add(&mut self, written: &Wanted, result: io::Result<()>) {
+    fn add(&mut self, written: &Wanted, result: Result<(), WriteError>) {
         self.flushes = written.flushes;
-        let Err(error) = result else {
+        let Err(WriteError { error, is_tolerated }) = result else {
             self.saved = written.state.revision();
             if self.error.take().is_some() {
                 tracing::info!("the tags and services are saved again");
             }
             return;
         };
+        self.is_tolerated = is_tolerated;
+        if is_tolerated {
+            self.saved = written.state.revision();
+        }
         let error =
             SaveError::Write { path: written.files.path().into(), reason: io_message(&error) };
         if self.error.is_none() {
@@ -218,7 +238,7 @@ mod tests {
         let path = dir.path().join("state.saved");
         let change = Change::ReplaceTags([("zone".to_owned(), "a".to_owned())].into());
         let applied = DesiredState::default().apply(change, RunTime::default()).expect("valid");
-        let files = StateFiles { in_runtime_dir: path.clone(), in_data_dir: None };
+        let files = StateFiles::new(path.clone());
         let mut store = Store::start(files, Arc::new(applied.state)).expect("a thread");
         while matches!(store.close().await, Err(SaveError::Timeout)) {}
         assert!(path.exists());

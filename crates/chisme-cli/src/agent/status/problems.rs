@@ -41,6 +41,7 @@ pub(super) async fn list(
     }
     problems.extend(agent.reload.problems());
     problems.extend(agent.registry.problems());
+    problems.extend(agent.data_dir_problem.clone());
     problems.extend(agent.origins.lock().unsaved_cookie(status));
     problems.extend(agent.cookie_laggards.lock().problems());
     problems.extend(agent.cookie_problems.lock().clone());

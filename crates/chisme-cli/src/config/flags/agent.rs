@@ -230,7 +230,8 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_name = "DIR", help_heading = "Process")]
     pub(crate) runtime_dir: Option<PathBuf>,
     /// Directory that keeps registered services, tags, drains and maintenance across reboots.
-    /// [default: none, so they only survive a restart of the agent]
+    /// [default: ~/.local/state/chisme/NAME, which `chisme leave` removes, or none with
+    /// --runtime-dir]
     #[arg(long, value_name = "DIR", help_heading = "Process")]
     pub(crate) data_dir: Option<PathBuf>,
 

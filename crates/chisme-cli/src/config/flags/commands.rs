@@ -304,7 +304,7 @@ pub(crate) enum Command {
     /// Take this node's services and leaders out of service, or put them back.
     #[command(after_help = "Examples:\n  chisme maintenance on --reason 'kernel update'\n  \
         chisme maintenance off\n\n\
-        `chisme members` shows the maintenance on all hosts. With --data-dir, it lasts across reboots.")]
+        `chisme members` shows the maintenance on all hosts. It lasts across reboots.")]
     Maintenance {
         #[command(subcommand)]
         command: MaintenanceCommand,

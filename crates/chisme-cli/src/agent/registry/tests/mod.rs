@@ -107,6 +107,7 @@ impl Agent {
         let files = StateFiles {
             in_runtime_dir: dir.path().join("run.saved"),
             in_data_dir: (storage == Storage::DataDir).then(|| dir.path().join("data.saved")),
+            is_data_dir_default: false,
         };
         let restored = restore(&files, change(&Request::Reload(file.clone()))).expect("readable");
         assert!(restored.notices.iter().all(|notice| notice.contains("could not write")));
