@@ -169,6 +169,7 @@ pub(crate) fn agent_state(cluster: Cluster, dir: &Path) -> Arc<AgentState> {
         reload: ReloadHandle::new(None).0,
         token_file: None,
         data_dir_problem: None,
+        saved_peers: None,
     };
     AgentState::new(cluster, registry, setup)
 }

@@ -7,6 +7,7 @@ mod member_limit;
 mod name_conflict;
 mod pubsub;
 mod readiness;
+mod saved_peers;
 mod seed_sources;
 mod tags_and_services;
 

@@ -9,7 +9,7 @@ pub(crate) mod cookies; // key rotation through cookie files
 pub(crate) mod desired; // this node's tags, services and health checks, without I/O
 pub(crate) mod registry; // owns that state, and publishes and saves it
 pub(crate) mod reload; // applies a changed configuration
-pub(crate) mod seeds; // seeds from files and commands
+pub(crate) mod seeds; // seeds from files and commands, and the peers of the last process
 mod shell; // runs the commands of checks and seeds
 pub(crate) mod status; // the report, problems, notices and metrics
 pub(crate) mod streams; // the logs of events and messages that clients follow
@@ -29,6 +29,7 @@ use self::cookies::origins::Origins;
 use self::desired::state::Departure;
 use self::registry::handle::Registry;
 use self::reload::handle::ReloadHandle;
+use self::seeds::saved_peers::SavedPeers;
 use self::status::metrics::Metrics;
 use self::status::notices::Notices;
 use self::status::refusals::Refusals;
@@ -72,6 +73,8 @@ pub(crate) struct AgentState {
     pub(crate) token_file: Option<TokenFile>,
     /// Why the default data directory is unusable, if it is.
     pub(crate) data_dir_problem: Option<String>,
+    /// `None` for an agent that only the fuzzer uses.
+    pub(crate) saved_peers: Option<SavedPeers>,
     /// Recently refused API requests and DNS queries.
     pub(crate) refusals: Arc<Refusals>,
 }
@@ -89,6 +92,7 @@ pub(crate) struct Setup {
     pub(crate) reload: ReloadHandle,
     pub(crate) token_file: Option<TokenFile>,
     pub(crate) data_dir_problem: Option<String>,
+    pub(crate) saved_peers: Option<SavedPeers>,
 }
 
 impl AgentState {
@@ -114,6 +118,7 @@ impl AgentState {
             reload: setup.reload,
             token_file: setup.token_file,
             data_dir_problem: setup.data_dir_problem,
+            saved_peers: setup.saved_peers,
             refusals: Arc::new(Refusals::new()),
             cluster,
         })
@@ -124,6 +129,9 @@ impl AgentState {
         self.registry.leave(departure).await;
         let remove_files = async {
             if matches!(departure, Departure::ForGood) {
+                if let Some(peers) = &self.saved_peers {
+                    peers.close().await;
+                }
                 self.registry.remove_default_data_dir().await;
             }
         };

@@ -31,6 +31,7 @@ use crate::agent::registry::handle::Registry;
 use crate::agent::registry::restore::{configuration, restore};
 use crate::agent::reload;
 use crate::agent::reload::handle::ReloadHandle;
+use crate::agent::seeds::saved_peers::SavedPeers;
 use crate::agent::seeds::sources::SeedSources;
 use crate::agent::status::metrics::Metrics;
 use crate::agent::status::notices::Notices;
@@ -132,6 +133,8 @@ async fn run_node(
         start(&settings, &record, &cookies, &peer_marker, siblings_receiver, &mut seeds).await?;
     tokio::spawn(peer_marker.follow(cluster.clone()));
     let events = cluster.events();
+    let peers_path = files.path().with_extension("addresses");
+    let saved_peers = SavedPeers::start(peers_path, &settings, &cluster).await;
     let dialer = Dialer::new(resolver.clone());
     let registry = Registry::start(
         cluster.clone(),
@@ -165,6 +168,7 @@ async fn run_node(
         reload,
         token_file: open_token_file(&settings).await,
         data_dir_problem: problem,
+        saved_peers: Some(saved_peers),
     };
     let state = AgentState::new(cluster, registry.clone(), setup);
     report_ready(&state, stdout.as_ref());

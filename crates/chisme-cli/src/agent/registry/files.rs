@@ -59,7 +59,7 @@ impl StateFiles {
     }
 
     /// Returns the path to which the state is saved.
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         self.in_data_dir.as_ref().unwrap_or(&self.in_runtime_dir)
     }
 

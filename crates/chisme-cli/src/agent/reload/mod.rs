@@ -89,6 +89,9 @@ impl Reloader {
         let has_new_cookies = self.cookies.apply(cookies, &settings, state, "reload").await?;
         let has_new_seeds = settings.seeds != self.settings.seeds;
         if has_new_seeds {
+            if let Some(peers) = &state.saved_peers {
+                peers.apply(&settings).await;
+            }
             let names = seed_setting::names(&settings.seeds);
             let sources = self.seeds.replace(&settings.seeds);
             cluster.set_seeds(&names, sources).await.map_err(anyhow::Error::from_boxed)?;
