@@ -23,6 +23,9 @@ pub(crate) struct Invariants {
     /// The number of times a member came back up after being declared down, keyed by the observer's
     /// machine, the observer's run number and the member's name.
     revivals: BTreeMap<(usize, u64, NameHash), u32>,
+    /// When a clogged link has last delivered old datagrams. They may announce a process that has
+    /// exited since, which the guarantees allow.
+    last_release: Instant,
     /// The run's metrics. This observer fills in the event counts.
     pub(crate) figures: Figures,
 }
@@ -94,6 +97,7 @@ impl Observer for Invariants {
         {
             self.revived(machine, host.run, &member.name);
         }
+        self.last_release = world.last_release;
         let held = self.reports(event, world.now);
         if let Err(violation) = held {
             world.report_violation(&format!("{}: {violation}", host.label));
@@ -176,10 +180,11 @@ impl Invariants {
             };
             return Err(format!("{} is up, {problem}", label(&member.name)));
         };
+        let last_release = self.last_release;
         let process = self.at(id);
         process.observers += 1;
         if let Some(unseen_since) = process.unseen_since
-            && now.saturating_since(unseen_since) > GRACE
+            && now.saturating_since(unseen_since.max(last_release)) > GRACE
         {
             return Err(format!(
                 "{} is up again, although its process has exited and all nodes had known that for {:?}",
@@ -314,6 +319,16 @@ mod tests {
         emit(&mut watch, Event::Down, 2, 72).expect("the subject has crashed");
         let error = emit(&mut watch, Event::Up, 2, 100).expect_err("risen from the dead");
         assert!(error.contains("n2 is up again") && error.contains("30s"), "{error}");
+    }
+
+    #[test]
+    fn clogged_link_may_announce_an_exited_process_only_when_it_is_released() {
+        for (released, is_allowed) in [(59, true), (30, false)] {
+            let mut watch = started();
+            end(&mut watch, 2, ProcessState::PoweredOff, 10);
+            watch.last_release = at(released);
+            assert_eq!(emit(&mut watch, Event::Up, 2, 60).is_ok(), is_allowed);
+        }
     }
 
     #[test]

@@ -394,6 +394,7 @@ impl World {
                 self.held.push(held);
                 continue;
             }
+            self.last_release = self.now;
             self.deliver(held.datagram, held.probe, &held.delivery);
         }
     }

@@ -156,6 +156,8 @@ pub(crate) struct World {
     lifelines: BTreeMap<(usize, chisme_proto::LifelineId), Lifeline>,
     /// Datagrams held back by clogged links.
     held: Vec<Held>,
+    /// When a clogged link has last delivered a datagram that it had held back.
+    pub(crate) last_release: Instant,
     pub(crate) datagram_log: DatagramLog,
     /// The number of events executed so far.
     pub(crate) events: u64,
@@ -210,6 +212,7 @@ impl World {
             messages: 0,
             lifelines: BTreeMap::new(),
             held: Vec::new(),
+            last_release: Instant::default(),
             datagram_log: DatagramLog::default(),
             events: 0,
             keeps_events: true,
