@@ -41,7 +41,7 @@ fn first_node_delivers_to_its_own_readers() {
 #[test]
 fn node_whose_required_seed_is_silent_stays_joining() {
     let mut cluster = SimCluster::new(1);
-    cluster.setup("n0");
+    cluster.start("n0");
     cluster.power_off("n0");
     cluster.setup("n1").config.require_seeds = true;
     cluster.start("n1");

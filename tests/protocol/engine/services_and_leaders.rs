@@ -217,7 +217,7 @@ fn mistakes_in_the_number_of_candidates_are_named() {
             "6 nodes are candidates",
         ),
     ] {
-        let verdict = outcome("nodes.count = 6\n", more).verdict;
+        let verdict = outcome("nodes = { count = 6, seeds = 'all' }\n", more).verdict;
         assert!(verdict.cause().is_some_and(|cause| cause.contains(words)), "{verdict:?}");
     }
 }
