@@ -242,11 +242,10 @@ fn redirects_are_followed_only_on_the_same_host() {
     let mut open = check(&server.url(&format!("/redirect/302/{}", other.url("/status/401"))));
     put(&agent, "/v1/services/open", &json!({ "port": 80, "check": open }));
     expect_status(&api, "open", "starting", "HTTP status 401");
-    let public = format!("http://app.example:{}/public", other.addr.port());
-    open = check(&server.url(&format!("/redirect/302/{public}")));
+    open = check(&server.url("/redirect/301/https://app.example/"));
     open["headers"] = json!({ "Host": "app.example" });
     put(&agent, "/v1/services/public", &json!({ "port": 80, "check": open }));
-    expect_status(&api, "public", "running", "");
+    expect_status(&api, "public", "warning", "not followed");
 
     // The server takes the TLS handshake for a malformed request, and hangs up.
     let https = server.url("/").replace("http", "https");

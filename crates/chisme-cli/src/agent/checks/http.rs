@@ -31,8 +31,7 @@ const MAX_BODY_BYTES: usize = 1024 * 1024;
 struct Server {
     /// `HOST:PORT`. The host is always that of the check's own URL.
     address: String,
-    /// The name to ask for in the TLS handshake, or `None` for plain HTTP.
-    tls_name: Option<String>,
+    is_tls: bool,
 }
 
 /// Where a redirect leads.
@@ -55,7 +54,7 @@ pub(super) async fn check(
     output: &mut Excerpt,
 ) -> Result<CheckResult, Failure> {
     let host = uri.host().unwrap_or_default();
-    let mut server = Server { address: server(uri), tls_name: is_tls(uri).then(|| host.into()) };
+    let mut server = Server { address: server(uri), is_tls: is_tls(uri) };
     // A check that begins without TLS trusts the network anyway, and certificates rarely name the
     // local address that it uses.
     let verification = if plan.tls_skip_verify || !is_tls(uri) {
@@ -69,19 +68,18 @@ pub(super) async fn check(
     for _ in 0..=MAX_REDIRECTS {
         *output = Excerpt::default();
         let stream = dialer.connect(&server.address).await?;
-        let response = match &server.tls_name {
-            None => {
-                speaks_plain_http = Some(server.address.clone());
-                send(stream, request.clone(), output).await?
-            }
-            Some(name) => match handshake(stream, name, verification).await {
+        let response = if server.is_tls {
+            match handshake(stream, host, verification).await {
                 Ok(stream) => send(stream, request.clone(), output).await?,
                 // Behind a proxy that ends TLS, servers redirect to HTTPS on their own port.
                 Err(_) if speaks_plain_http == Some(server.address) => {
                     return Ok(warning("a redirect to HTTPS on a port that speaks only HTTP"));
                 }
                 Err(failure) => return Err(failure),
-            },
+            }
+        } else {
+            speaks_plain_http = Some(server.address.clone());
+            send(stream, request.clone(), output).await?
         };
         let status = response.status;
         if lacks_credentials && status.is_client_error() {
@@ -120,8 +118,7 @@ impl Server {
     /// Returns the server at `host` that has the scheme and port of `url`.
     fn at(host: &str, url: &Url) -> Self {
         let port = url.port_or_known_default().unwrap_or_default();
-        let name = url.host_str().filter(|_| url.scheme() == "https");
-        Self { address: format!("{host}:{port}"), tls_name: name.map(str::to_owned) }
+        Self { address: format!("{host}:{port}"), is_tls: url.scheme() == "https" }
     }
 }
 
@@ -198,19 +195,19 @@ fn destination(
     request: &Request<Full<Bytes>>,
     location: &HeaderValue,
 ) -> Option<Destination> {
-    let scheme = if server.tls_name.is_some() { "https" } else { "http" };
+    let scheme = if server.is_tls { "https" } else { "http" };
     let requested = Url::parse(&format!("{scheme}://{}{}", server.address, request.uri())).ok()?;
     let target = requested.join(str::from_utf8(location.as_bytes()).ok()?).ok()?;
     // Also accept the origin in the `Host` header, which the user may have overridden. Servers
     // build their redirect URLs from that header.
     let host = request.headers().get(HOST)?.to_str().ok()?;
-    let mut own = vec![requested];
-    own.extend(Url::parse(&format!("{scheme}://{host}")));
-    if own.iter().any(|url| url.origin() == target.origin()) {
+    let virtual_host = Url::parse(&format!("{scheme}://{host}")).ok();
+    let is_virtual_host = virtual_host.is_some_and(|url| url.origin() == target.origin());
+    if target.origin() == requested.origin() || is_virtual_host {
         return Some(Destination::SameOrigin(path_of(&target).ok()?));
     }
-    let is_http = matches!(target.scheme(), "http" | "https");
-    if is_http && own.iter().any(|url| url.host() == target.host()) {
+    // Another port of the name in the `Host` header usually belongs to a remote load balancer.
+    if matches!(target.scheme(), "http" | "https") && target.host() == requested.host() {
         return Some(Destination::SameHost(target));
     }
     Some(Destination::Elsewhere)
