@@ -72,6 +72,24 @@ fn dead_host_beside_its_replacement_proves_nothing() {
     expect_at_most("the failover after a replacement", &times, secs(3));
 }
 
+#[tokio::test(start_paused = true)]
+async fn former_candidate_that_replaces_a_dead_host_proves_nothing() {
+    let quorum = Quorum::majority_of(3);
+    let mut lab = Lab::with_leader(1, 3, quorum).await;
+    lab.start("d", &Spec { job: None, ..Spec::candidate(quorum) }).await;
+    let spare = lab.processes["d"].cluster.clone();
+    let candidacy = spare.candidacy("job", quorum).await.expect("a valid job");
+    sleep(secs(5)).await;
+    drop(candidacy);
+    sleep(secs(20)).await;
+
+    lab.end("c", End::PowerOff).await;
+    sleep(secs(10)).await;
+    let _candidacy = spare.candidacy("job", quorum).await.expect("a valid job");
+    sleep(secs(5)).await;
+    assert_eq!(lab.job_on("a").majority, 2);
+}
+
 #[test]
 fn rollout_with_an_extra_replica_keeps_its_short_gaps() {
     let gaps = for_seeds(2, async |seed| {

@@ -7,11 +7,16 @@
 //! replacement, and counting it for good would prevent the next failover. So the participants must
 //! each answer a request that was sent after the last of them appeared.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::membership::Members;
 use crate::types::NameHash;
 use crate::{Instant, Session, Subject};
+
+/// How long a participant that has withdrawn stays in the proved group. A program may begin a new
+/// candidacy after each term, but one that returns much later may replace a dead host.
+const WITHDRAWAL_GRACE: Duration = Duration::from_secs(10);
 
 /// Other participants, each with its process.
 type Processes = BTreeMap<NameHash, Session>;
@@ -28,9 +33,8 @@ pub(super) struct Excess {
     /// The largest group that has run together with this node, without the processes that are known
     /// to have ended. Empty unless the group exceeds the bound.
     proved: Processes,
-    /// Those of `proved` that have withdrawn. They count again if they stand again, because a
-    /// program may begin a new candidacy after each term.
-    withdrawn: BTreeSet<NameHash>,
+    /// Those of `proved` that have withdrawn, and since when. They do not count.
+    withdrawn: BTreeMap<NameHash, Instant>,
     /// The bound of the latest candidacy.
     bound: usize,
 }
@@ -89,19 +93,30 @@ impl Excess {
 
     /// Stops counting the participants that have withdrawn, left, exited or been forgotten, and
     /// returns them. Silence is not enough.
-    pub(super) fn take_ended(&mut self, subject: &Subject, members: &Members) -> Vec<NameHash> {
+    pub(super) fn take_ended(
+        &mut self,
+        subject: &Subject,
+        members: &Members,
+        now: Instant,
+    ) -> Vec<NameHash> {
         let withdrawn_before = std::mem::take(&mut self.withdrawn);
         let mut ended = Vec::new();
         self.proved.retain(|&hash, &mut session| {
+            let since = withdrawn_before.get(&hash).copied();
+            if since.is_some_and(|since| now - since >= WITHDRAWAL_GRACE) {
+                return false;
+            }
             let member = members.in_session(hash, session);
             let Some(member) = member.filter(|one| one.is_up() || members.is_missing(one)) else {
                 ended.push(hash);
                 return false;
             };
-            if let Some(known) = &member.record
-                && !known.record.candidacies.contains_key(subject)
-            {
-                self.withdrawn.insert(hash);
+            let has_withdrawn = match &member.record {
+                Some(known) => !known.record.candidacies.contains_key(subject),
+                None => since.is_some(),
+            };
+            if has_withdrawn {
+                self.withdrawn.insert(hash, since.unwrap_or(now));
                 ended.push(hash);
             }
             true
@@ -110,7 +125,7 @@ impl Excess {
             self.proved.clear();
             self.withdrawn.clear();
         }
-        ended.retain(|hash| !withdrawn_before.contains(hash));
+        ended.retain(|hash| !withdrawn_before.contains_key(hash));
         ended
     }
 }
