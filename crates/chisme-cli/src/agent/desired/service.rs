@@ -387,7 +387,9 @@ impl Registration {
 
     fn is_overdue(&self, now: RunTime) -> bool {
         let Source::Lease { renewed_at, .. } = self.source else { return false };
-        self.supervisor.is_some() && now - renewed_at >= Supervisor::MAX_SILENCE
+        // A supervisor that has begun to drain is no longer noted, and may be killed meanwhile.
+        let is_supervised = self.supervisor.is_some() || self.status == ServiceStatus::Draining;
+        is_supervised && now - renewed_at >= Supervisor::MAX_SILENCE
     }
 
     fn has_started(&self) -> bool {

@@ -168,3 +168,19 @@ fn lease_of_a_killed_supervisor_prevents_a_drain_only_until_it_is_overdue() {
     host.apply(drain());
     assert_eq!(host.services(), ["web draining"]);
 }
+
+#[test]
+fn supervisor_that_was_killed_while_it_drained_does_not_prevent_the_next_drain() {
+    let drain = |holder: &str| Change::SetStatus {
+        id: "web".to_owned(),
+        status: ServiceStatus::Draining,
+        lifetime: StatusLifetime::Permanent,
+        holder: Some(holder.to_owned()),
+    };
+    let mut host = running();
+    host.apply(drain("old"));
+    host.register("web", "new", program()).expect("accepted");
+    host.wait(3);
+    host.apply(drain("new"));
+    assert_eq!(host.services(), ["web draining"]);
+}
