@@ -127,13 +127,17 @@ impl AgentState {
     /// Leaves the cluster gracefully. From now on, changes to tags and services are refused.
     pub(crate) async fn leave(&self, departure: Departure) {
         self.registry.leave(departure).await;
+        self.candidacies.close_and_leave().await;
+    }
+
+    /// Leaves for good, and removes what the next agent of this name would restore by default.
+    pub(crate) async fn decommission(&self) {
+        self.registry.leave(Departure::ForGood).await;
         let remove_files = async {
-            if matches!(departure, Departure::ForGood) {
-                if let Some(peers) = &self.saved_peers {
-                    peers.close().await;
-                }
-                self.registry.remove_default_data_dir().await;
+            if let Some(peers) = &self.saved_peers {
+                peers.close().await;
             }
+            self.registry.remove_default_data_dir().await;
         };
         tokio::join!(self.candidacies.close_and_leave(), remove_files);
     }

@@ -49,6 +49,10 @@ struct Saved {
     settings: String,
     saved_at: SystemTime,
     peers: Vec<Peer>,
+    /// Set when a reload changes the seeds. The present members may be those of the old cluster, so
+    /// none is saved until one of the new seeds is a member.
+    #[serde(skip)]
+    awaits_seed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,7 +90,7 @@ impl SavedPeers {
         if let Some(saved) = self.saved.lock().await.as_mut()
             && saved.settings != new.settings
         {
-            *saved = new;
+            *saved = Saved { awaits_seed: true, ..new };
             self.write(saved).await;
         }
     }
@@ -131,7 +135,7 @@ impl SavedPeers {
             let _snapshot = events.next().await;
             // Until the node has met its cluster, the peers of the last process are all it knows.
             if cluster.ready().await.is_ok() && cluster.state().has_joined() {
-                self.update(&cluster.snapshot()).await;
+                self.update(&cluster.snapshot(), &cluster).await;
             }
             sleep(WRITE_INTERVAL).await;
             if matches!(timeout(self.forget_after / REFRESHES, events.next()).await, Ok(None)) {
@@ -140,9 +144,13 @@ impl SavedPeers {
         }
     }
 
-    async fn update(&self, snapshot: &Snapshot) {
+    async fn update(&self, snapshot: &Snapshot, cluster: &Cluster) {
         let mut saved = self.saved.lock().await;
         let Some(saved) = saved.as_mut() else { return };
+        if saved.awaits_seed && !has_seed_accepted(cluster).await {
+            return;
+        }
+        saved.awaits_seed = false;
         let peers = choose(&saved.peers, snapshot);
         let is_any_up = snapshot.others().next().is_some();
         let is_old = saved.age() >= self.forget_after / REFRESHES;
@@ -181,7 +189,7 @@ impl Saved {
         }
         seeds.sort();
         let settings = hashed_stem(&format!("{}\n{}", settings.args.cluster, seeds.join("\n")));
-        Self { settings, saved_at: SystemTime::now(), peers: Vec::new() }
+        Self { settings, saved_at: SystemTime::now(), peers: Vec::new(), awaits_seed: false }
     }
 
     /// Returns zero if the clock is behind, as it is on some hosts just after they have booted.

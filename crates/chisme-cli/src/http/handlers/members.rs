@@ -7,7 +7,6 @@ use axum::{Extension, Json};
 use chisme::internal::{ClusterExt, Seed};
 use chisme::{MemberState, NodeName, Snapshot};
 
-use crate::agent::desired::state::Departure;
 use crate::api::json;
 use crate::api::member_names;
 use crate::api::members::{
@@ -190,7 +189,7 @@ pub(crate) async fn leave(
 ) -> Json<()> {
     tracing::info!("leaving the cluster: requested from {}", connection.source);
     // Spawn a task so that the leave completes even if the client disconnects.
-    _ = tokio::spawn(async move { shared.agent.leave(Departure::ForGood).await }).await;
+    _ = tokio::spawn(async move { shared.agent.decommission().await }).await;
     Json(())
 }
 
