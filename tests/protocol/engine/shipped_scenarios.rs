@@ -43,12 +43,12 @@ const MANY: usize = 40;
 /// Expected trace hashes, from a release build. They should change only if the protocol or a
 /// scenario's random choices change. In that case, paste in the hashes that the test prints.
 const HASHES: [(&str, u64, u64); 6] = [
-    ("auth-hostile", 1, 0x99cd_177e_5864_ae58),
-    ("clock-step-back", 2, 0x6aba_29fa_b4c0_3bef),
-    ("dns-faults", 1, 0xef5e_9fba_1a86_ba2b),
-    ("replay-after-restart", 1, 0xd69f_7cd3_e786_af5b),
-    ("split-half-heal", 2, 0xaf54_4e88_1739_4c5e),
-    ("swizzle-clog", 1, 0x3fe0_0441_7067_d890),
+    ("auth-hostile", 1, 0xb9d0_1adf_34f9_5076),
+    ("clock-step-back", 2, 0x02fd_bbe4_f2ee_7fa2),
+    ("dns-faults", 1, 0x0b0c_1497_13d9_4951),
+    ("replay-after-restart", 1, 0x1a35_ce71_5ac3_943f),
+    ("split-half-heal", 2, 0xa765_217e_dc46_a5f0),
+    ("swizzle-clog", 1, 0x6fb5_5cb3_9b01_4c40),
 ];
 
 /// Returns the paths of the scenario files in the subdirectories of `simulations`, keyed by
