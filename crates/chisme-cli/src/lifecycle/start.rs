@@ -10,6 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::Context;
 use chisme::Cluster;
 use chisme::internal::Resolver;
+use chisme_proto::Sibling;
 use tokio::net::UnixListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -116,21 +117,16 @@ async fn run_node(
     restored.notices.extend(data_dir.as_ref().and_then(|dir| dir.notice.clone()));
 
     // Start the node with the tags and services restored from the previous run.
-    let cluster_name = settings.args.cluster.to_string();
     let dir_changes = dir_watcher::follow(runtime_dir.clone(), settings.cookie_files());
     let changes = dir_changes.subscribe();
-    let mut siblings =
-        Siblings::new(runtime_dir.clone(), settings.name.clone(), cluster_name.clone());
-    let (siblings_sender, siblings_receiver) = watch::channel(siblings.scan());
-    tokio::spawn(siblings.follow(changes.clone(), siblings_sender));
+    let siblings = follow_siblings(&settings, changes.clone());
     let metrics = record_metrics()?;
     let started = Instant::now();
     let record = restored.state.record();
     let peer_marker = PeerMarker::read(claim.peer_marker_path());
     let resolver = Resolver::new(resolver_settings(&settings));
     let mut seeds = SeedSources::new(resolver.clone());
-    let cluster =
-        start(&settings, &record, &cookies, &peer_marker, siblings_receiver, &mut seeds).await?;
+    let cluster = start(&settings, &record, &cookies, &peer_marker, siblings, &mut seeds).await?;
     tokio::spawn(peer_marker.follow(cluster.clone()));
     let events = cluster.events();
     let peers_path = files.path().with_extension("addresses");
@@ -157,7 +153,7 @@ async fn run_node(
     let (reload, reload_requests) = ReloadHandle::new(restored.configuration_error);
     reload.set_file_problems(settings.sources.config.problems());
     let setup = Setup {
-        cluster_name,
+        cluster_name: settings.args.cluster.to_string(),
         started,
         dns_ttl: settings.args.dns_ttl,
         max_members: settings.args.max_members.unwrap_or(chisme_proto::DEFAULT_MAX_MEMBERS),
@@ -207,6 +203,19 @@ async fn run_node(
         stop_servers(&state.registry, data_dir, &stop, servers).await;
     }
     exit_code(ended, state.cluster.name())
+}
+
+/// Returns the other agents of this cluster in the runtime directory, and keeps them up to date.
+fn follow_siblings(
+    settings: &Settings,
+    changes: watch::Receiver<()>,
+) -> watch::Receiver<Vec<Sibling>> {
+    let args = &settings.args;
+    let mut siblings =
+        Siblings::new(args.runtime_dir.clone(), settings.name.clone(), args.cluster.to_string());
+    let (sender, receiver) = watch::channel(siblings.scan());
+    tokio::spawn(siblings.follow(changes, sender));
+    receiver
 }
 
 fn node_file(settings: &Settings, cluster: &Cluster) -> NodeFile {
