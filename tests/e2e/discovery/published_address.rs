@@ -20,7 +20,7 @@ fn row_when(agent: &Agent, what: &str, condition: impl Fn(&Value) -> bool) -> Va
 }
 
 /// An HTTPS server that takes 1.5 s to respond, which exceeds the default check timeout. Its
-/// arguments are the certificate directory, an address and a port.
+/// arguments are the certificate directory, an address, a port, and optionally `mutual`.
 const SLOW_HTTPS_SERVER: &str = "
 import http.server, ssl, sys, time
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -30,6 +30,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
 context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 context.load_cert_chain(sys.argv[1] + '/cert.pem', sys.argv[1] + '/key.pem')
+if sys.argv[4:] == ['mutual']:
+    context.verify_mode = ssl.CERT_REQUIRED
 server = http.server.ThreadingHTTPServer((sys.argv[2], int(sys.argv[3])), Handler)
 server.socket = context.wrap_socket(server.socket, server_side=True)
 print('listening', flush=True)
@@ -73,6 +75,15 @@ fn https_check_verifies_the_certificate_and_honours_its_timeout() {
     agent.run(&["services", "deregister", "web"]).expect_success();
     agent.run(&[["services", "register", "web", "--port=80"], check].concat()).expect_success();
     until("the redirected check passes", || fixture.has(&["web running"]));
+
+    let strict_port = fixture.loopback.service(2).port().to_string();
+    let mut python = Command::new("python3");
+    python.args(["-c", SLOW_HTTPS_SERVER]).arg(dir.path()).args([&ip, &strict_port, "mutual"]);
+    let strict = Program::start(&mut python);
+    strict.expect("listening");
+    let url = plain.url(&format!("/redirect/301/https://{ip}:{strict_port}/"));
+    agent.run(&["services", "register", "web", "--port=80", "--check", &url]).expect_success();
+    until("a missing client certificate only warns", || fixture.has(&["web warning"]));
     agent.leave();
 
     let roots = dir.path().join("cert.pem");

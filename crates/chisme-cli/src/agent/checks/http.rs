@@ -12,12 +12,13 @@ use hyper::{HeaderMap, Method, Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use url::{Position, Url};
 
 use super::excerpt::Excerpt;
 use super::tcp::{Dialer, Failure};
-use super::tls::{Verification, handshake};
+use super::tls::{Verification, handshake, is_alert};
 use crate::agent::desired::check::{CheckResult, Health};
 use crate::api::health_check::CheckPlan;
 
@@ -63,17 +64,21 @@ pub(super) async fn check(
         Verification::SystemRoots
     };
     let mut request = first_request(uri, plan)?;
-    let mut lacks_credentials = false;
+    let mut has_moved = false;
     let mut speaks_plain_http = None;
     for _ in 0..=MAX_REDIRECTS {
         *output = Excerpt::default();
         let stream = dialer.connect(&server.address).await?;
         let response = if server.is_tls {
-            match handshake(stream, host, verification).await {
-                Ok(stream) => send(stream, request.clone(), output).await?,
+            match send_over_tls(stream, host, verification, request.clone(), output).await {
+                Ok(response) => response,
                 // Behind a proxy that ends TLS, servers redirect to HTTPS on their own port.
                 Err(_) if speaks_plain_http == Some(server.address) => {
                     return Ok(warning("a redirect to HTTPS on a port that speaks only HTTP"));
+                }
+                // The server runs, but wants a client certificate or its public name.
+                Err(failure) if has_moved && is_alert(&*failure) => {
+                    return Ok(warning("a redirect to an HTTPS server that refuses this check"));
                 }
                 Err(failure) => return Err(failure),
             }
@@ -82,7 +87,7 @@ pub(super) async fn check(
             send(stream, request.clone(), output).await?
         };
         let status = response.status;
-        if lacks_credentials && status.is_client_error() {
+        if has_moved && has_credentials(uri, plan) && status.is_client_error() {
             return Ok(warning(&format!(
                 "HTTP status {}: another scheme or port does not get the check's credentials",
                 status.as_u16()
@@ -98,7 +103,7 @@ pub(super) async fn check(
         match destination(&server, &request, location).unwrap_or(Destination::Elsewhere) {
             Destination::SameOrigin(path) => redirect(&mut request, status, path),
             Destination::SameHost(url) => {
-                lacks_credentials = has_credentials(uri, plan);
+                has_moved = true;
                 request = without_credentials(request.method(), &url)?;
                 redirect(&mut request, status, path_of(&url)?);
                 server = Server::at(host, &url);
@@ -228,6 +233,16 @@ fn redirect(request: &mut Request<Full<Bytes>>, status: StatusCode, path: Uri) {
     }
     *request.body_mut() = Full::default();
     request.headers_mut().remove(CONTENT_TYPE);
+}
+
+async fn send_over_tls(
+    stream: TcpStream,
+    host: &str,
+    verification: Verification,
+    request: Request<Full<Bytes>>,
+    output: &mut Excerpt,
+) -> Result<Parts, Failure> {
+    send(handshake(stream, host, verification).await?, request, output).await
 }
 
 /// Sends a request. Returns the response head, and adds the body of a bad response to `output`.

@@ -49,6 +49,15 @@ pub(super) async fn handshake(
     Ok(connector.connect(name, stream).await?)
 }
 
+/// Returns whether the server has ended the connection with a TLS alert.
+pub(super) fn is_alert(error: &(dyn std::error::Error + 'static)) -> bool {
+    let inner = error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
+    if let Some(Error::AlertReceived(_)) = inner.and_then(|inner| inner.downcast_ref()) {
+        return true;
+    }
+    error.source().is_some_and(is_alert)
+}
+
 #[expect(
     deprecated,
     reason = "ring lacks post-quantum key exchange, which a health check can do without"
