@@ -14,7 +14,7 @@ use crate::harness::cli::{CHISME, start};
 use crate::harness::http::{Api, agent};
 use crate::harness::system::find_program;
 use crate::harness::terminal::Terminal;
-use crate::harness::{Loopback, Program, Spec, chisme, holds_for, secs, until};
+use crate::harness::{Agent, Loopback, Program, Spec, chisme, holds_for, secs, until};
 
 fn answers(port: u16) -> bool {
     TcpStream::connect(("127.0.0.1", port)).is_ok()
@@ -50,8 +50,22 @@ fn upgrade_on_a_shared_port_keeps_the_service_registered() {
 
 #[test]
 fn program_is_drained_right_after_its_predecessor_was_killed() {
+    expect_drain_after_a_kill(|_| {});
+}
+
+#[test]
+#[ignore = "slow: waits for real timeouts"]
+fn program_is_drained_although_a_restarted_agent_has_restored_the_killed_lease() {
+    expect_drain_after_a_kill(|agent| {
+        holds_for("the program outlives its first seconds", secs(4), || agent.is_running());
+        agent.kill();
+        *agent = agent.spec().start_ready();
+    });
+}
+
+fn expect_drain_after_a_kill(meanwhile: impl Fn(&mut Agent)) {
     let fixture = AgentFixture::new();
-    let _agent = fixture.start(&[]);
+    let mut agent = fixture.start(&[]);
     let version = |version: &str| {
         let run = ["run", "--service", "web:80", "--version", version, "--drain", "1h"];
         let rest = ["--check", "exec:true", "--", "sleep", "600"];
@@ -61,6 +75,7 @@ fn program_is_drained_right_after_its_predecessor_was_killed() {
     };
     version("1").signal(Signal::KILL);
     let restarted = version("2");
+    meanwhile(&mut agent);
     restarted.signal(Signal::TERM);
     until("the service drains", || fixture.has(&["web draining 2"]));
 }

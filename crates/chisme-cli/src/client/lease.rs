@@ -160,7 +160,9 @@ impl<'a> Registration<'a> {
             // Treat a timeout or a failed save as success, because the agent applies the drain
             // before writing to disk.
             Ok(Ok(()) | Err(ClientError::NotSaved(_))) | Err(_) => Drain::Started,
-            Ok(Err(ClientError::Refused(_))) if is_new => Drain::Undecided,
+            Ok(Err(ClientError::Refused(_))) if is_new || has_just_started(&agent).await => {
+                Drain::Undecided
+            }
             Ok(Err(_)) => Drain::Skipped,
         }
     }
@@ -208,4 +210,10 @@ impl<'a> Registration<'a> {
             ended_leases::add(agent.socket(), &self.holder);
         }
     }
+}
+
+/// Returns whether the agent may still take a restored lease for a renewed one.
+async fn has_just_started(agent: &Client) -> bool {
+    let status = timeout(DEREGISTER_TIMEOUT, agent.status()).await;
+    matches!(status, Ok(Ok(status)) if status.uptime_s <= Supervisor::MAX_SILENCE.as_secs())
 }
