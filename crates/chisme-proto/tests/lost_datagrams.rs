@@ -35,6 +35,7 @@ fn cluster(nodes: u8) -> Network {
     net.latency = millis(1);
     net.carries_tcp = true;
     net.sends_icmp = true;
+    net.seeds = Some(Vec::new());
     net.form_cluster(nodes);
     net.sent.clear();
     net

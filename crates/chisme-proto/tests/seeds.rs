@@ -70,6 +70,7 @@ fn untried_seeds_are_dialled_without_another_lookup_until_one_answers() {
     let mut net = Network::default();
     net.start(1);
     net.start(35);
+    net.input(35, Input::SeedsResolved(Vec::new()));
     net.input(1, Input::SeedsResolved(seeds));
     net.run_for(Duration::from_secs(3));
     assert!(sees(net.node(1), 35));
