@@ -12,7 +12,8 @@ pub(crate) fn member_state(member: &Member) -> Cell {
     if member.is_busy {
         return Cell::new(format!("{name}, host responds"), colour_of(name));
     }
-    if member.reachability != Reachability::Reachable {
+    // `Translated` lasts only for a member's first test, and says nothing about its health.
+    if !matches!(member.reachability, Reachability::Reachable | Reachability::Translated) {
         return Cell::new(format!("{name}, {}", member.reachability), Some(Colour::Yellow));
     }
     if member.state.is_up() && !member.is_record_known {
