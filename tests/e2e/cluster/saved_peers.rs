@@ -9,7 +9,8 @@ use tempfile::TempDir;
 use crate::harness::wait::until_some;
 use crate::harness::{Agent, Loopback, Spec, holds_for, secs, temp_dir, until};
 
-/// `n3` has met `n2` through the seed `n1`, which has left since.
+/// `n3` has met `n2` through the seed `n1`, which has left since. Only `n3` has a second seed, at
+/// the address of host 6.
 struct Pair {
     loopback: Loopback,
     disk: TempDir,
@@ -21,7 +22,8 @@ impl Pair {
     fn without_seed() -> Self {
         let (loopback, disk) = (Loopback::new(), temp_dir());
         let mut seed = spec(&loopback, 1, disk.path()).start_ready();
-        let [peer, node] = [2, 3].map(|number| spec(&loopback, number, disk.path()).start_ready());
+        let peer = spec(&loopback, 2, disk.path()).start_ready();
+        let node = spec(&loopback, 3, disk.path()).seeds(&[&loopback.at(6)]).start_ready();
         let pair = Self { loopback, disk, peer, node };
         seed.leave();
         until("only the peer is saved", || {
@@ -47,7 +49,8 @@ impl Pair {
 
     /// Starts the node at another port, so that its peer cannot find it.
     fn restart(&self, more: &[&str]) -> Agent {
-        let spec = Spec::named("n3").bind(&self.loopback.at(4)).seeds(&[&self.loopback.at(1)]);
+        let spec = Spec::named("n3").bind(&self.loopback.at(4));
+        let spec = spec.seeds(&[&self.loopback.at(6), &self.loopback.at(1)]);
         spec.args(&["--data-dir", text(self.disk.path())]).args(more).start_ready()
     }
 }
@@ -85,7 +88,7 @@ fn saved_peers_are_not_dialled_after_a_move_or_a_long_absence() {
     };
     expect_alone(&saved, &["--connect", &pair.loopback.at(5)]);
 
-    let other_cluster = Spec::named("other").bind(&pair.loopback.at(1)).no_seeds().start_ready();
+    let other_cluster = Spec::named("other").bind(&pair.loopback.at(6)).no_seeds().start_ready();
     expect_alone(&saved, &[]);
     drop(other_cluster);
 
