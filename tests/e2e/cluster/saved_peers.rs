@@ -24,6 +24,8 @@ impl Pair {
         let mut seed = spec(&loopback, 1, disk.path()).start_ready();
         let peer = spec(&loopback, 2, disk.path()).start_ready();
         let node = spec(&loopback, 3, disk.path()).seeds(&[&loopback.at(6)]).start_ready();
+        node.expect_view(&[&seed.name, &peer.name]);
+        peer.expect_view(&[&seed.name, &node.name]);
         let pair = Self { loopback, disk, peer, node };
         seed.leave();
         until("only the peer is saved", || {
