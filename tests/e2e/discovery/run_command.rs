@@ -57,9 +57,12 @@ fn program_is_drained_right_after_its_predecessor_was_killed() {
 #[ignore = "slow: waits for real timeouts"]
 fn program_is_drained_although_a_restarted_agent_has_restored_the_killed_lease() {
     expect_drain_after_a_kill(|agent| {
-        holds_for("the program outlives its first seconds", secs(4), || agent.is_running());
         agent.kill();
         *agent = agent.spec().start_ready();
+        // A pause does not count against a lease, so the lease is younger than the agent's uptime.
+        agent.freeze();
+        holds_for("the agent is paused", secs(5), || agent.is_running());
+        agent.thaw();
     });
 }
 

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use chisme_terminal::UsageError;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
+use hyper::header::RETRY_AFTER;
 use hyper::http::request;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -52,6 +53,9 @@ pub(crate) enum ClientError {
     /// The agent rejected the request.
     #[error("{0}")]
     Refused(String),
+    /// The agent cannot decide yet whether the request conflicts with another program.
+    #[error("{0}")]
+    Undecided(String),
     /// The change has taken effect, but the agent could not save it yet.
     #[error("{0}")]
     NotSaved(String),
@@ -167,10 +171,12 @@ impl Client {
             return Ok(response);
         }
         let status = response.status();
+        let is_temporary = response.headers().contains_key(RETRY_AFTER);
         let bytes = collect(response.into_body()).await?;
         let why = explanation(&bytes).unwrap_or_else(|| format!("the agent answered {status}"));
         Err(match status {
             StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => ClientError::Invalid(why),
+            StatusCode::CONFLICT if is_temporary => ClientError::Undecided(why),
             StatusCode::NOT_FOUND => ClientError::NotFound(why),
             StatusCode::INSUFFICIENT_STORAGE => ClientError::NotSaved(why),
             _ => ClientError::Refused(why),

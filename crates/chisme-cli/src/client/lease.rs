@@ -7,7 +7,7 @@ use std::time::Duration;
 use chisme::{Service, ServiceStatus};
 use chisme_proto::Record;
 use chisme_terminal::UsageError;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::connection::{Client, ClientError, exit_status, find_agent};
 use super::startup::{POLL_INTERVAL, Startup};
@@ -46,7 +46,6 @@ pub(super) struct Registration<'a> {
     /// other agents have since started on this host.
     agent: RefCell<Option<(Client, String)>>,
     dns_ttl: Cell<Duration>,
-    created: Instant,
 }
 
 /// The outcome of a request to drain.
@@ -69,7 +68,6 @@ impl<'a> Registration<'a> {
             holder,
             agent: RefCell::default(),
             dns_ttl: Cell::default(),
-            created: Instant::now(),
         }
     }
 
@@ -152,17 +150,13 @@ impl<'a> Registration<'a> {
     /// Marks the service as draining, unless another program also holds a lease.
     pub(super) async fn drain(&self) -> Drain {
         let Some(agent) = self.agent() else { return Drain::Skipped };
-        // After this time, a predecessor has either renewed its lease or become overdue.
-        let is_new = self.created.elapsed() < Supervisor::MAX_SILENCE;
         let change = StatusChange { status: ServiceStatus::Draining, until_restart: false };
         let drained = agent.set_status(self.name, &change, Some(&self.holder));
         match timeout(DEREGISTER_TIMEOUT, drained).await {
             // Treat a timeout or a failed save as success, because the agent applies the drain
             // before writing to disk.
             Ok(Ok(()) | Err(ClientError::NotSaved(_))) | Err(_) => Drain::Started,
-            Ok(Err(ClientError::Refused(_))) if is_new || has_just_started(&agent).await => {
-                Drain::Undecided
-            }
+            Ok(Err(ClientError::Undecided(_))) => Drain::Undecided,
             Ok(Err(_)) => Drain::Skipped,
         }
     }
@@ -210,10 +204,4 @@ impl<'a> Registration<'a> {
             ended_leases::add(agent.socket(), &self.holder);
         }
     }
-}
-
-/// Returns whether the agent may still take a restored lease for a renewed one.
-async fn has_just_started(agent: &Client) -> bool {
-    let status = timeout(DEREGISTER_TIMEOUT, agent.status()).await;
-    matches!(status, Ok(Ok(status)) if status.uptime_s <= Supervisor::MAX_SILENCE.as_secs())
 }

@@ -1,6 +1,7 @@
 //! Turns errors into responses with a status code and a JSON body.
 
 use axum::http::StatusCode;
+use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use chisme::Stopped;
@@ -42,7 +43,11 @@ impl IntoResponse for RegistryError {
             Self::NotSaved(_) => StatusCode::INSUFFICIENT_STORAGE,
             Self::Panicked(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        problem(status, self.to_string())
+        let response = problem(status, self.to_string());
+        if matches!(self, Self::Refused(Refusal::OtherLeaseInDoubt(_))) {
+            return ([(RETRY_AFTER, "1")], response).into_response();
+        }
+        response
     }
 }
 
@@ -51,6 +56,7 @@ const fn status_of(refusal: &Refusal) -> StatusCode {
         Refusal::Held { .. }
         | Refusal::Permanent(_)
         | Refusal::NotOnlyHolder(_)
+        | Refusal::OtherLeaseInDoubt(_)
         | Refusal::TooManyLeases(_) => StatusCode::CONFLICT,
         Refusal::UnknownCheck(_) | Refusal::Record(RecordError::NotRegistered(_)) => {
             StatusCode::NOT_FOUND

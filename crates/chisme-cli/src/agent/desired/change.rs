@@ -137,6 +137,8 @@ pub(crate) enum Refusal {
     Permanent(String),
     #[error("{0} is not registered by this holder, or another program keeps it registered")]
     NotOnlyHolder(String),
+    #[error("{0} has another lease, whose program may have been killed: repeat the request soon")]
+    OtherLeaseInDoubt(String),
     #[error(
         "{MAX_LEASES} programs already hold a lease on {0}: use --id to register another instance"
     )]

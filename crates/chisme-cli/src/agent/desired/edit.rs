@@ -234,7 +234,12 @@ impl DesiredState {
         holder: Option<&str>,
     ) -> Result<(), Refusal> {
         let service = self.entry(id);
-        if holder.is_some_and(|holder| !service.has_only_holder(holder)) {
+        if let Some(holder) = holder
+            && !service.has_only_holder(holder)
+        {
+            if service.may_be_only_holder(holder) {
+                return Err(Refusal::OtherLeaseInDoubt(id.to_owned()));
+            }
             return Err(Refusal::NotOnlyHolder(id.to_owned()));
         }
         if service.active().is_none() {

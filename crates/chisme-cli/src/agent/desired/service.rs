@@ -243,6 +243,15 @@ impl LocalService {
         matches!(&self.registrations[..], [only] if only.holder() == Some(holder))
     }
 
+    /// Returns whether all other leases may be those of killed supervisors, because none was
+    /// renewed since `holder` registered or the agent started. Each is soon renewed or overdue.
+    pub(super) fn may_be_only_holder(&self, holder: &str) -> bool {
+        let Some(own) = self.position_of(holder) else { return false };
+        let since = self.registrations[own].registered_at;
+        let mut others = self.registrations.iter().filter(|one| one.holder() != Some(holder));
+        others.all(|other| other.last_supervised().is_some_and(|renewed| renewed <= since))
+    }
+
     pub(super) fn set_status(&mut self, status: ServiceStatus, lifetime: StatusLifetime) {
         let is_checked = self.all_checks().any(Check::is_monitoring);
         for registration in &mut self.registrations {
@@ -386,10 +395,15 @@ impl Registration {
     }
 
     fn is_overdue(&self, now: RunTime) -> bool {
-        let Source::Lease { renewed_at, .. } = self.source else { return false };
+        self.last_supervised().is_some_and(|renewed| now - renewed >= Supervisor::MAX_SILENCE)
+    }
+
+    /// Returns when a supervisor last renewed this lease, or `None` if it is not a supervisor's.
+    fn last_supervised(&self) -> Option<RunTime> {
+        let Source::Lease { renewed_at, .. } = self.source else { return None };
         // A supervisor that has begun to drain is no longer noted, and may be killed meanwhile.
         let is_supervised = self.supervisor.is_some() || self.status == ServiceStatus::Draining;
-        is_supervised && now - renewed_at >= Supervisor::MAX_SILENCE
+        is_supervised.then_some(renewed_at)
     }
 
     fn has_started(&self) -> bool {

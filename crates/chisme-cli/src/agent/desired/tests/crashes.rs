@@ -4,7 +4,7 @@ use chisme::{MAX_RECORD_BYTES, ServiceStatus};
 use serde_json::{Value, json};
 
 use super::{CRASH_RETENTION, Host};
-use crate::agent::desired::change::{Change, StatusLifetime};
+use crate::agent::desired::change::{Change, Refusal, StatusLifetime};
 use crate::agent::desired::findings::CheckOutput;
 
 /// Returns what `chisme run` registers for an instance of `web`.
@@ -157,12 +157,12 @@ fn lease_of_a_killed_supervisor_prevents_a_drain_only_until_it_is_overdue() {
     let mut host = running();
     host.register("web", "new", program()).expect("accepted");
     host.wait(2);
-    assert!(host.try_apply(drain()).is_err());
+    assert_eq!(host.try_apply(drain()).err(), Some(Refusal::OtherLeaseInDoubt("web".to_owned())));
 
     let mut upgrading = host.clone();
     upgrading.register("web", "old", program()).expect("accepted");
     upgrading.wait(1);
-    assert!(upgrading.try_apply(drain()).is_err());
+    assert_eq!(upgrading.try_apply(drain()).err(), Some(Refusal::NotOnlyHolder("web".to_owned())));
 
     host.wait(1);
     host.apply(drain());
