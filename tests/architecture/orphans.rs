@@ -24,7 +24,7 @@ fn find_orphans(folder: &Path, orphans: &mut Vec<PathBuf>) {
             declarations += &read(&parent);
         }
     }
-    // Strip the indentation because Linux-only files are declared inside `mod linux { .. }`.
+    // Strip the indentation because files may be declared inside an inline module.
     let lines = declarations.lines().map(str::trim_start);
     let declared: Vec<_> = lines.filter_map(declared_module).collect();
 

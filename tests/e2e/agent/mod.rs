@@ -12,11 +12,10 @@ mod reload_on_sighup;
 mod stop_signals;
 mod systemd_notify;
 
-/// Linux only, because these tests need namespaces or `/proc`.
-#[cfg(target_os = "linux")]
-#[path = "."]
-mod linux {
-    mod idle_wakeups;
-    mod runtime_dir;
-    mod status_page;
-}
+// Linux only, because these tests need namespaces or `/proc`.
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod idle_wakeups;
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod runtime_dir;
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod status_page;

@@ -11,14 +11,16 @@ mod saved_peers;
 mod seed_sources;
 mod tags_and_services;
 
-/// These tests need network namespaces or libfaketime.
-#[cfg(target_os = "linux")]
-#[path = "."]
-mod linux {
-    mod bootstrap;
-    mod clock_skew;
-    mod dns_seed_faults;
-    mod freeze;
-    mod lifecycle;
-    mod partition;
-}
+// These tests need network namespaces or libfaketime.
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod bootstrap;
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod clock_skew;
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod dns_seed_faults;
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod freeze;
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod lifecycle;
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod partition;

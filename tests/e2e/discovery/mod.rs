@@ -20,10 +20,8 @@ mod registration;
 mod run_command;
 mod service_persistence;
 
-/// These tests need several loopback addresses, or loop devices.
-#[cfg(target_os = "linux")]
-#[path = "."]
-mod linux {
-    mod instances;
-    mod power_loss;
-}
+// These tests need several loopback addresses, or loop devices.
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod instances;
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod power_loss;

@@ -31,7 +31,7 @@ impl Browser {
         let thread = std::thread::current();
         let test = thread.name().expect("a test's thread has its name");
         assert!(
-            test.contains("browser::") || test.contains("linux::"),
+            ["browser::", "linux::", "status_page::"].iter().any(|module| test.contains(module)),
             "move this test to a module named `browser`, so that the macOS workflow skips it"
         );
         let program = system::find_program(&["chromium", "chromium-browser", "google-chrome"]);

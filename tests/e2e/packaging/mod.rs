@@ -3,10 +3,8 @@
 mod kubernetes;
 mod workspace;
 
-/// These tests only run on Linux, the platform that the images and packages target.
-#[cfg(target_os = "linux")]
-#[path = "."]
-mod linux {
-    mod containers;
-    mod packages;
-}
+// These tests only run on Linux, the platform that the images and packages target.
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod containers;
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod packages;

@@ -11,9 +11,6 @@ mod http_tokens;
 mod key_rotation;
 mod replay_protection;
 
-/// These tests need several loopback addresses.
-#[cfg(target_os = "linux")]
-#[path = "."]
-mod linux {
-    mod allowed_networks;
-}
+// These tests need several loopback addresses.
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod allowed_networks;

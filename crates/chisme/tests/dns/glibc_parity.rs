@@ -183,7 +183,7 @@ fn in_namespaces(test: &str, compare: fn(&Path)) {
     let output = Command::new("unshare")
         .args(["--net", "--mount", "--pid", "--fork", "--kill-child"])
         .arg(program)
-        .args(["--ignored", "--exact", &format!("linux::glibc_parity::{test}"), "--nocapture"])
+        .args(["--ignored", "--exact", &format!("glibc_parity::{test}"), "--nocapture"])
         .env(INSIDE, std::process::id().to_string())
         .stderr(Stdio::inherit())
         .output()

@@ -6,12 +6,9 @@ mod lookup;
 mod name_server;
 mod sources;
 
-/// Linux only, because the test needs namespaces and glibc.
-#[cfg(target_os = "linux")]
-#[path = "."]
-mod linux {
-    mod glibc_parity;
-}
+// Linux only, because the test needs namespaces and glibc.
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod glibc_parity;
 
 /// The timeout for every wait. Deliberately generous, since it only guards against hangs.
 const DEADLINE: std::time::Duration = std::time::Duration::from_secs(120);
