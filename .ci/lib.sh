@@ -61,7 +61,7 @@ install_missing() {
 # Installs the programs that the ignored end-to-end tests start.
 install_test_tools() {
     install_missing procps iproute2 nftables dnsmasq-base dnsutils haproxy chromium python3 curl openssl systemd dpkg \
-        prometheus victoria-metrics faketime e2fsprogs postgresql
+        prometheus victoria-metrics faketime e2fsprogs
 }
 
 require_docker() {

@@ -61,6 +61,7 @@ jobs:
       - run: echo "$(brew --prefix)/sbin" >>"$GITHUB_PATH"
       # The skipped tests need Chromium, and an ignored test needs more than 256 open files.
       - run: ulimit -n 4096 && cargo test --workspace --no-fail-fast -- --include-ignored --skip 'browser::'
+      - run: ulimit -n 4096 && cargo test --manifest-path crates/faults/Cargo.toml --no-fail-fast -- --include-ignored
   windows:
     runs-on: windows-2025
     timeout-minutes: 100
@@ -74,3 +75,4 @@ jobs:
           save-if: ${{ github.ref == 'refs/heads/main' }}
       # Exclude the agent, which only runs on Unix, and the fuzz targets.
       - run: cargo test --workspace --exclude chisme-cli --exclude chisme-fuzz --all-features --no-fail-fast -- --include-ignored
+      - run: cargo test --manifest-path crates/faults/Cargo.toml --all-features --no-fail-fast -- --include-ignored

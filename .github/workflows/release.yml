@@ -158,6 +158,17 @@ jobs:
       - run: .ci/release crates --no-verify
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
+      # The fault search's packages need the library that was just published.
+      - run: .ci/release set-repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" && .ci/release package
+        env:
+          WORKSPACE: crates/faults
+      - uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
+        with:
+          subject-path: crates/faults/target/package/*.crate
+      - run: .ci/release crates --no-verify
+        env:
+          WORKSPACE: crates/faults
+          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
   image:
     needs: [build, crates]
     runs-on: ubuntu-24.04

@@ -5,9 +5,6 @@ use std::{env, fs, io};
 
 use walkdir::WalkDir;
 
-/// This page's blocks are the files of one project, which `.ci/nightly tutorials` builds and runs.
-const PROJECT_PAGE: &str = "find-faults.md";
-
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=src");
     let mut modules = String::new();
@@ -16,7 +13,7 @@ fn main() -> io::Result<()> {
         if page.extension().is_none_or(|extension| extension != "md") {
             continue;
         }
-        if page.ends_with(PROJECT_PAGE) || !fs::read_to_string(&page)?.contains("```rust") {
+        if !fs::read_to_string(&page)?.contains("```rust") {
             continue;
         }
         let name = page.file_stem().unwrap_or_default().to_string_lossy().replace('-', "_");

@@ -6,16 +6,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use chisme::Cluster;
+use chisme_examples::carts::{Cart, Database, Items, Shop};
 use chisme_sim::{few_seeds, millis, secs};
 use chisme_test::Network;
 use tokio::time::{Instant, sleep};
 
-use self::example::{Cart, Database, Items, Shop};
 use crate::node;
 
-#[expect(dead_code, reason = "the tests do not call `main`")]
-#[path = "../../crates/chisme-examples/examples/carts.rs"]
-mod example;
 
 const CUSTOMERS: u64 = 30;
 const QUERY_TIME: Duration = millis(5);

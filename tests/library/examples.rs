@@ -1,23 +1,12 @@
 //! Runs the examples that need no sockets on the in-memory network, and checks their output.
 
-#[expect(dead_code, reason = "the tests do not call `main`")]
-#[path = "../../crates/chisme-examples/examples/billing.rs"]
-mod billing;
-#[expect(dead_code, reason = "the tests do not call `main`")]
-#[path = "../../crates/chisme-examples/examples/cache.rs"]
-mod cache;
-#[expect(dead_code, reason = "the tests do not call `main`")]
-#[path = "../../crates/chisme-examples/examples/custom_seed_source.rs"]
-mod custom_seed_source;
-#[expect(dead_code, reason = "the tests do not call `main`")]
-#[path = "../../crates/chisme-examples/examples/singleton.rs"]
-mod singleton;
 
 use std::future::pending;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use chisme::Cluster;
+use chisme_examples::{billing, cache, custom_seed_source, singleton};
 use chisme_sim::secs;
 use chisme_test::Network;
 use tokio::time::sleep;

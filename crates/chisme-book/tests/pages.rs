@@ -72,6 +72,7 @@ fn only_guarantees_and_protocol_say_never_or_always() {
     let mut pages = files("src", "md");
     pages.retain(|page| !page.ends_with("guarantees.md") && !page.ends_with("protocol.md"));
     pages.push(Path::new(REPOSITORY).join("README.md"));
+    pages.extend(files("../faults/guide", "md"));
     let mut claims = Vec::new();
     for page in pages {
         for line in read(&page).lines() {

@@ -30,7 +30,7 @@ async fn main() -> anyhow::Result<()> {
 
 /// Runs the service until `end` completes. `tests/library` calls this function under simulated
 /// partitions.
-pub(crate) async fn run(
+pub async fn run(
     cluster: Cluster,
     port: u16,
     end: impl Future<Output = ()>,

@@ -23,7 +23,7 @@ use anyhow::Context;
 use chisme::{Cluster, Cookie, Received, shutdown_signal};
 
 /// A stand-in for a slow database: a directory with one file per value.
-pub(crate) struct Store(pub(crate) PathBuf);
+pub struct Store(pub PathBuf);
 
 impl Store {
     fn read(&self, key: &str) -> io::Result<String> {
@@ -78,7 +78,7 @@ async fn main() -> anyhow::Result<()> {
 
 /// Runs the service until `end` completes. `tests/library` calls this function under simulated
 /// partitions.
-pub(crate) async fn run(
+pub async fn run(
     cluster: Cluster,
     store: Store,
     end: impl Future<Output = ()>,

@@ -65,12 +65,12 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-pub(crate) type Items = Vec<String>;
+pub type Items = Vec<String>;
 
-pub(crate) struct Cart {
-    pub(crate) items: Items,
+pub struct Cart {
+    pub items: Items,
     /// The number that the database has given to this load of the cart.
-    pub(crate) load: u64,
+    pub load: u64,
 }
 
 /// The database that all instances share.
@@ -78,7 +78,7 @@ pub(crate) struct Cart {
 /// A write can arrive after its shard has moved, for example because its instance froze in the
 /// middle of a request. Only the database can stop that write, so it counts the loads of each cart,
 /// and accepts writes only from the latest one.
-pub(crate) trait Database: Clone + Send + Sync + 'static {
+pub trait Database: Clone + Send + Sync + 'static {
     /// In SQL: `UPDATE carts SET loads = loads + 1 WHERE customer = $1 RETURNING items, loads`.
     fn load(&self, customer: u64) -> impl Future<Output = io::Result<Cart>> + Send;
 
@@ -88,7 +88,7 @@ pub(crate) trait Database: Clone + Send + Sync + 'static {
 }
 
 /// One instance of the service. `tests/library` runs it under restarts and partitions.
-pub(crate) struct Shop {
+pub struct Shop {
     owners: Owners,
     shards: Vec<mpsc::Sender<Request>>,
     _tasks: JoinSet<()>,
@@ -103,7 +103,7 @@ struct Request {
 }
 
 impl Shop {
-    pub(crate) async fn start(
+    pub async fn start(
         cluster: &Cluster,
         port: u16,
         database: impl Database,
@@ -122,7 +122,7 @@ impl Shop {
 
     /// Returns a customer's items, after adding `new_item`. Returns `None` if this instance does
     /// not own the cart, is overloaded, or gets an error from the database.
-    pub(crate) async fn call(&self, customer: u64, new_item: Option<String>) -> Option<Items> {
+    pub async fn call(&self, customer: u64, new_item: Option<String>) -> Option<Items> {
         let (answer, cart) = oneshot::channel();
         let shard = &self.shards[(customer % SHARDS) as usize];
         shard.try_send(Request { customer, new_item, answer }).ok()?;

@@ -9,7 +9,7 @@ use chisme::seed::{Contact, SeedError, SeedFuture, SeedSource};
 use chisme::{Cluster, Cookie};
 
 /// Runs a shell command for each seed lookup.
-pub(crate) struct Command(pub(crate) String);
+pub struct Command(pub String);
 
 impl SeedSource for Command {
     fn name(&self) -> String {
@@ -48,7 +48,7 @@ async fn main() -> anyhow::Result<()> {
 
 /// Reports all events until `end` completes. `tests/library` calls this function on a simulated
 /// network.
-pub(crate) async fn run(
+pub async fn run(
     cluster: Cluster,
     end: impl Future<Output = ()> + Send + 'static,
     mut say: impl FnMut(String),

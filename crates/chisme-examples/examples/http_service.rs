@@ -49,9 +49,8 @@ async fn main() -> anyhow::Result<()> {
     run(cluster, listener, asked_to_end).await
 }
 
-/// Runs the service until `end` completes. `crates/faults` calls this function under simulated
-/// partitions.
-pub(crate) async fn run(
+/// Runs the service until `end` completes.
+pub async fn run(
     cluster: Cluster,
     listener: impl Listener<Addr = SocketAddr>,
     end: impl Future<Output = ()> + Send + 'static,

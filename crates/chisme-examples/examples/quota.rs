@@ -3,9 +3,6 @@
 //! Each key has an owner, and counts move when ownership changes. Limits are cached on each
 //! instance and invalidated by messages. One instance does the billing.
 //!
-//! `crates/faults/tests/processes/quota.rs` searches for faults that break this file. Only the two
-//! socket types differ.
-//!
 //! ```text
 //! export CHISME_COOKIE=$(cat ~/.chisme.cookie)    # `cargo run -- cookie` creates this file
 //! cargo run -p chisme-examples --example quota -- a@127.0.0.1 8001
@@ -29,14 +26,11 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use chisme::{Cluster, Cookie, Owners, Quorum, Received, Service, Term, shutdown_signal};
-#[cfg(test)]
-use chisme_faults::net::{TcpListener, TcpStream};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-#[cfg(not(test))]
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
-pub(crate) const SERVICE: &str = "quota";
+pub const SERVICE: &str = "quota";
 
 /// The maximum number of instances that run at the same time.
 const MAX_INSTANCES: usize = 5;
@@ -49,17 +43,17 @@ const BILLING_INTERVAL: Duration = Duration::from_millis(100);
 /// A stand-in for a database that all instances share. When run from `main`, each process has its
 /// own copy.
 #[derive(Default)]
-pub(crate) struct Database {
+pub struct Database {
     limits: BTreeMap<String, u64>,
     /// The leadership term of each billing run, in order.
-    pub(crate) billed: Vec<Term>,
+    pub billed: Vec<Term>,
 }
 
-pub(crate) struct Quota {
+pub struct Quota {
     cluster: Cluster,
     listener: TcpListener,
     max_instances: usize,
-    pub(crate) owners: Owners,
+    pub owners: Owners,
     database: Arc<Mutex<Database>>,
     counts: Mutex<Counts>,
     cached_limits: Mutex<BTreeMap<String, u64>>,
@@ -91,7 +85,7 @@ async fn main() -> anyhow::Result<()> {
 }
 
 /// Sends one line to an instance and returns its answer.
-pub(crate) async fn call(addr: SocketAddr, request: &str) -> anyhow::Result<String> {
+pub async fn call(addr: SocketAddr, request: &str) -> anyhow::Result<String> {
     let exchange = async {
         let mut stream = BufReader::new(TcpStream::connect(addr).await?);
         stream.write_all(format!("{request}\n").as_bytes()).await?;
@@ -105,7 +99,7 @@ pub(crate) async fn call(addr: SocketAddr, request: &str) -> anyhow::Result<Stri
 
 impl Quota {
     /// Opens the port and registers the instance.
-    pub(crate) async fn start(
+    pub async fn start(
         cluster: Cluster,
         port: u16,
         max_instances: usize,
@@ -128,7 +122,7 @@ impl Quota {
     }
 
     /// Runs the instance until `end` resolves, then hands over its counts and leaves the cluster.
-    pub(crate) async fn run(self: Arc<Self>, end: impl Future<Output = ()>) -> anyhow::Result<()> {
+    pub async fn run(self: Arc<Self>, end: impl Future<Output = ()>) -> anyhow::Result<()> {
         tokio::select! {
             biased;
             () = self.invalidate_limits() => {}

@@ -55,8 +55,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Registers and serves `service` until `end` resolves, then drains it. `crates/faults` runs
-/// this function and [`call`] under simulated faults.
+/// Registers and serves `service` until `end` resolves, then drains it.
 pub(crate) async fn serve<Io>(
     cluster: &Cluster,
     service: Service,

@@ -8,19 +8,16 @@
 //! Times are Unix seconds, and `OWNED_KEYS` has one bit per key. An instance deadlocks when it
 //! reads a line from its standard input.
 
-#[expect(dead_code, reason = "the benchmark does not call `main`")]
-#[path = "../../../crates/chisme-examples/examples/quota.rs"]
-mod service;
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use anyhow::bail;
 use chisme::{Cluster, Cookie, Instance, Owners, select, shutdown_signal};
+use chisme_examples::quota::{Database, Quota, SERVICE, call};
 use tokio::runtime::Handle;
 use tokio::time::interval;
 
-use self::service::{Database, Quota, SERVICE, call};
 
 const PORT: u16 = 8080;
 const KEYS: u32 = 64;

@@ -6,8 +6,8 @@
 //!
 //! Describe the processes of your service in a [`Simulation`]. A [`Search`] then finds the faults
 //! that break it, and [`replay`] runs faults of your choice. They affect all tasks of a process,
-//! and its TCP, HTTP and gRPC calls. [`Search`] has an example, and the book has the tutorial "Find
-//! the fault that breaks your service".
+//! and its TCP, HTTP and gRPC calls. [`Search`] has an example, and the repository has a
+//! tutorial in `crates/faults/guide`.
 //!
 //! Your service does not have to use chisme. If it does, its nodes run on the simulated network
 //! without changes. To test only what nodes see, [`chisme_test`] is enough.

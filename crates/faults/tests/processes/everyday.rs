@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use chisme::Cluster;
 use chisme_faults::net::{TcpListener, TcpStream, lookup_host};
 use chisme_faults::{FaultKind, Process, Search, Simulation};
-use chisme_sim::secs;
+use chisme_faults_tests::secs;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 

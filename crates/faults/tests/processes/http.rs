@@ -1,15 +1,12 @@
 //! Runs axum servers and hyper clients in simulated processes.
 
-#[expect(dead_code, reason = "the tests do not call `main`")]
-#[path = "../../../chisme-examples/examples/http_service.rs"]
-mod http_service;
-
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::{Request, Response};
 use axum::routing::post;
+use chisme_examples::http_service;
 use chisme_faults::net::{Connector, TcpListener};
 use chisme_faults::{Fault, Process, Search, replay};
-use chisme_sim::secs;
+use chisme_faults_tests::secs;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::time::{sleep, timeout};

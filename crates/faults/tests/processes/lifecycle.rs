@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use chisme::{Event, Leader, Quorum};
 use chisme_faults::{Fault, Process, replay};
-use chisme_sim::{millis, secs};
+use chisme_faults_tests::{millis, secs};
 use tokio::time::{Instant, sleep};
 
 use super::{expect_panic, join};

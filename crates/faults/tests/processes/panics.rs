@@ -5,7 +5,7 @@ use std::panic::catch_unwind;
 
 use chisme_faults::net::{TcpListener, TcpStream};
 use chisme_faults::{Fault, Process, Result, Simulation, replay};
-use chisme_sim::secs;
+use chisme_faults_tests::secs;
 use tokio::time::sleep;
 
 use super::expect_panic;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chisme_faults::{FaultKind, Process, Search, Simulation};
-use chisme_sim::{millis, secs};
+use chisme_faults_tests::{millis, secs};
 use tokio::time::sleep;
 
 use super::expect_panic;

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 
 use chisme_faults::net::{TcpListener, TcpStream, lookup_host};
 use chisme_faults::{Fault, FaultKind, Process, Search, Simulation, replay};
-use chisme_sim::{millis, secs};
+use chisme_faults_tests::{millis, secs};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 

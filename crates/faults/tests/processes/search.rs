@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use chisme::Quorum;
 use chisme_faults::{Failure, Fault, FaultKind, Process, Search, Simulation, replay};
-use chisme_sim::{millis, secs};
+use chisme_faults_tests::{millis, secs};
 use tokio::time::sleep;
 
 use super::wallet::{Bug, call, wallet};

@@ -4,7 +4,7 @@ use std::io;
 
 use chisme_faults::net::{TcpListener, TcpStream};
 use chisme_faults::{Result, Search, Simulation};
-use chisme_sim::{millis, secs};
+use chisme_faults_tests::{millis, secs};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 

@@ -1,30 +1,14 @@
 //! Tests the sockets of `net`. The tests of `chisme-libc` run the same script against Linux.
 
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 
-use chisme_faults::{Fault, FaultKind, Process, Simulation, net, replay};
-use chisme_sim::millis;
+use chisme_faults::{Fault, Process, Simulation, net, replay};
+use chisme_faults_tests::millis;
+use chisme_faults_tests::tcp_script::{Lab, SERVER, error_of, hangs, script, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::expect_panic;
-use super::tcp_script::{FAULT_LENGTH, Lab, SERVER, error_of, hangs, inject, script, serve};
-
-impl Lab for Process {
-    type Stream = net::TcpStream;
-
-    async fn connect(&self) -> io::Result<Self::Stream> {
-        net::TcpStream::connect(SERVER).await
-    }
-
-    async fn begin(&mut self, fault: FaultKind) {
-        inject(self, fault).await;
-    }
-
-    async fn end(&mut self, _: FaultKind) {
-        sleep(FAULT_LENGTH).await;
-    }
-}
 
 fn simulate(client: impl AsyncFn(Process) -> chisme_faults::Result + Copy + Sync + 'static) {
     replay(

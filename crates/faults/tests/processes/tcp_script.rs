@@ -1,6 +1,8 @@
 //! One script of socket calls, for the simulated sockets of `net`, for those of `tokio::net` under
 //! `chisme-libc`, and for Linux.
 
+#![expect(missing_docs, async_fn_in_trait, reason = "only our own tests use this module")]
+
 use std::fmt::Debug;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -8,18 +10,19 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use axum::serve::Listener;
-use chisme_faults::{Fault, FaultKind, Process};
-use chisme_sim::{millis, secs};
+use chisme_faults::{Fault, FaultKind, Process, net};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
-pub(super) const SERVER: &str = "10.9.0.2:7";
+use crate::{millis, secs};
+
+pub const SERVER: &str = "10.9.0.2:7";
 
 /// The length of a simulated fault, which is more than the script needs for any of them.
-pub(super) const FAULT_LENGTH: Duration = secs(10);
+pub const FAULT_LENGTH: Duration = secs(10);
 
 /// A client's view of a server host.
-pub(super) trait Lab {
+pub trait Lab {
     type Stream: AsyncRead + AsyncWrite + Debug + Unpin;
 
     async fn connect(&self) -> io::Result<Self::Stream>;
@@ -43,8 +46,25 @@ pub(super) trait Lab {
     }
 }
 
+/// A simulated process, on the portable sockets.
+impl Lab for Process {
+    type Stream = net::TcpStream;
+
+    async fn connect(&self) -> io::Result<Self::Stream> {
+        net::TcpStream::connect(SERVER).await
+    }
+
+    async fn begin(&mut self, fault: FaultKind) {
+        inject(self, fault).await;
+    }
+
+    async fn end(&mut self, _: FaultKind) {
+        sleep(FAULT_LENGTH).await;
+    }
+}
+
 /// Greets each client with the last byte from any client, and then echoes.
-pub(super) async fn serve(mut listener: impl Listener) {
+pub async fn serve(mut listener: impl Listener) {
     let last = Arc::new(AtomicU8::new(0));
     loop {
         tokio::spawn(echo(listener.accept().await.0, Arc::clone(&last)));
@@ -67,15 +87,15 @@ async fn echo(
     }
 }
 
-pub(super) async fn hangs(call: impl Future) -> bool {
+pub async fn hangs(call: impl Future) -> bool {
     timeout(millis(500), call).await.is_err()
 }
 
-pub(super) fn error_of(result: io::Result<impl Debug>) -> ErrorKind {
+pub fn error_of(result: io::Result<impl Debug>) -> ErrorKind {
     result.expect_err("the call fails").kind()
 }
 
-pub(super) async fn script(lab: &mut impl Lab) -> chisme_faults::Result {
+pub async fn script(lab: &mut impl Lab) -> chisme_faults::Result {
     partition_hangs_and_delivers_late(lab, FaultKind::Partition).await?;
     partition_hangs_and_delivers_late(lab, FaultKind::PartitionOneway).await?;
     write_outlives_its_socket(lab).await?;
@@ -165,7 +185,7 @@ async fn dead_host_is_silent_and_resets_after_its_reboot(
 }
 
 /// Begins a simulated fault of the host `server`. It ends after [`FAULT_LENGTH`].
-pub(super) async fn inject(process: &Process, fault: FaultKind) {
+pub async fn inject(process: &Process, fault: FaultKind) {
     let fault = match fault {
         FaultKind::Partition => Fault::partition(&["server"], &["client"]),
         FaultKind::PartitionOneway => Fault::partition_oneway(&["server"], &["client"]),

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use chisme_faults::{Fault, replay};
-use chisme_sim::{millis, secs};
+use chisme_faults_tests::{millis, secs};
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_blocking, yield_now};
 use tokio::time::sleep;

@@ -8,7 +8,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use chisme::{Cluster, Quorum};
 use chisme_faults::{Fault, Result, cookie, replay};
-use chisme_sim::{micros, millis, secs};
+use chisme_faults_tests::{micros, millis, secs};
 use rand::TryRng;
 use rand::rngs::SysRng;
 use tokio::sync::Notify;

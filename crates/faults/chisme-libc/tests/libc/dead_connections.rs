@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use chisme_faults::{Fault, Process, Result, Search, Simulation, replay};
-use chisme_sim::{millis, secs};
+use chisme_faults_tests::{millis, secs};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

@@ -9,7 +9,7 @@ use std::sync::{Mutex, Once, OnceLock};
 use std::time::Duration;
 
 use chisme_faults::{Fault, Result, Search, Simulation, replay};
-use chisme_sim::secs;
+use chisme_faults_tests::secs;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream, UdpSocket, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chisme_faults::{Fault, Process, Result, Simulation, replay};
-use chisme_sim::{millis, secs};
+use chisme_faults_tests::{millis, secs};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 

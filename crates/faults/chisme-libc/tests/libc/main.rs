@@ -13,8 +13,6 @@ mod postgres;
 mod real_tcp;
 mod service;
 mod sockets;
-#[path = "../../../tests/processes/tcp_script.rs"]
-mod tcp_script;
 mod udp;
 
 use std::fmt::Debug;

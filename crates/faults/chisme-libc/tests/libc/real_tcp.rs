@@ -4,11 +4,11 @@ use std::io;
 use std::process::{Child, Command};
 
 use chisme_faults::FaultKind;
-use chisme_sim::secs;
+use chisme_faults_tests::secs;
+use chisme_faults_tests::tcp_script::{Lab, SERVER, serve};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::sockets::whole_script;
-use crate::tcp_script::{Lab, SERVER, serve};
 
 /// The environment variable that tells a re-executed test which part it plays.
 const PART: &str = "CHISME_TEST_PART";

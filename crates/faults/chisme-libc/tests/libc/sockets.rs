@@ -4,14 +4,16 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
 
 use chisme_faults::{Fault, FaultKind, Process, Result, replay};
-use chisme_sim::{millis, secs};
+use chisme_faults_tests::tcp_script::{
+    FAULT_LENGTH, Lab, SERVER, error_of, hangs, inject, script, serve,
+};
+use chisme_faults_tests::{millis, secs};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 use tokio::time::{Instant, sleep};
 
 use crate::simulate;
-use crate::tcp_script::{FAULT_LENGTH, Lab, SERVER, error_of, hangs, inject, script, serve};
 
 struct Simulated(Process);
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chisme_faults::{Fault, FaultKind, Process, Result, Search, Simulation, replay};
-use chisme_sim::{millis, secs};
+use chisme_faults_tests::{millis, secs};
 use socket2::{Domain, SockRef, Socket, Type};
 use tokio::net::{UdpSocket, lookup_host};
 use tokio::time::{interval, sleep, timeout};

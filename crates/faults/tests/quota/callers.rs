@@ -7,14 +7,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chisme::{Cluster, Instance, select};
+use chisme_examples::quota::{self, Quota, SERVICE};
 use chisme_faults::{Fault, Process, Simulation, replay};
-use chisme_sim::{millis, secs};
+use chisme_faults_tests::{join, millis, secs};
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep};
 
-use super::join;
-use super::quota::service::{self, Quota, SERVICE};
-use super::quota::{PORT, call};
+use crate::{PORT, call};
 
 /// The number of instances, and their bound.
 const SIZES: [(usize, usize); 2] = [(2, 3), (5, 5)];
@@ -131,7 +130,7 @@ async fn send_requests(cluster: Cluster, last_failure: Arc<Mutex<Option<Duration
         let addr = addr.expect("an instance is offered");
         let last_failure = Arc::clone(&last_failure);
         spawn_local(async move {
-            if service::call(addr, "LIMIT ada").await.is_err() {
+            if quota::call(addr, "LIMIT ada").await.is_err() {
                 let mut last = last_failure.lock().expect("no task panics");
                 *last = last.max(Some(sent));
             }

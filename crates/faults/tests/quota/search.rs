@@ -1,23 +1,17 @@
 //! Searches for faults that break the `quota` example.
 
-#[expect(dead_code, reason = "the tests do not call `main`")]
-#[path = "../../../chisme-examples/examples/quota.rs"]
-pub(super) mod service;
-
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 
-use chisme_faults::net::lookup_host;
+use chisme_examples::quota::{Database, Quota};
 use chisme_faults::{Fault, Process, Search, Simulation, replay};
-use chisme_sim::{millis, secs};
+use chisme_faults_tests::{join, millis, secs};
 use tokio::time::sleep;
 
-use self::service::{Database, Quota};
-use super::join;
+use crate::{PORT, call};
 
-pub(super) const PORT: u16 = 8080;
 const INSTANCES: u64 = 5;
 const KEYS: u64 = 10;
 
@@ -47,12 +41,6 @@ fn quota(sim: &mut Simulation) {
         assert!(!billed.is_empty() && billed.is_sorted(), "a former leader has billed");
         limits
     });
-}
-
-pub(super) async fn call(instance: u64, request: &str) -> chisme_faults::Result<String> {
-    let addr =
-        lookup_host((format!("quota-{instance}"), PORT)).await?.next().ok_or("no address")?;
-    Ok(service::call(addr, request).await?)
 }
 
 /// Increments counters, and returns how many confirmed increments are missing in the end.
