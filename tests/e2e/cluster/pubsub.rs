@@ -42,6 +42,20 @@ fn message_reaches_subscribers_of_other_agent() {
     assert_eq!(run.status, Some(2), "{run}");
 }
 
+/// A URL parser would take these topics for relative paths.
+#[test]
+fn topic_may_consist_of_dots() {
+    let loopback = Loopback::new();
+    let agent = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
+    for topic in [".", "..", "a/../b"] {
+        let mut lines = Follower::start(agent.dir(), &["subscribe", topic, "--json"]);
+        until("the subscriber has the message", || {
+            agent.run(&["publish", topic, "new"]).expect_success();
+            lines.find(&[&format!("\"topic\":\"{topic}\"")]).is_some()
+        });
+    }
+}
+
 #[test]
 fn restarted_agent_without_seeds_does_not_publish_alone() {
     let loopback = Loopback::new();

@@ -51,7 +51,7 @@ impl WebServer {
     }
 }
 
-fn read_request(stream: &TcpStream) -> Option<String> {
+pub(super) fn read_request(stream: &TcpStream) -> Option<String> {
     let mut reader = BufReader::new(stream);
     reader.fill_buf().ok()?.first().filter(|byte| byte.is_ascii_uppercase())?;
     let mut request = String::new();
@@ -76,13 +76,13 @@ fn response_head(request: &str, default_status: u16) -> String {
 }
 
 /// Returns a health check whose timeout is long enough for a busy machine.
-fn check(url: &str) -> Value {
+pub(super) fn check(url: &str) -> Value {
     json!({ "target": url, "interval": "200ms", "timeout": "1m" })
 }
 
 /// Waits until service `id` has the given status and its check output contains `reason`.
 #[track_caller]
-fn expect_status(api: &Api, id: &str, status: &str, reason: &str) {
+pub(super) fn expect_status(api: &Api, id: &str, status: &str, reason: &str) {
     until(&format!("{id} is {status}: {reason}"), || {
         let rows = api.get("/v1/services").json();
         let mut services = rows.as_array().expect("a list").iter().map(|row| &row["service"]);

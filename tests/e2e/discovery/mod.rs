@@ -1,6 +1,7 @@
 //! How programs register services, and how existing software discovers them.
 
 mod agent_restart;
+mod check_clients;
 mod closed_ports;
 mod consul_api;
 mod consul_files;

@@ -1,5 +1,7 @@
 //! Finds a running agent and exchanges HTTP requests and event streams with it over its control
 //! socket.
+//!
+//! This uses hyper directly, because reqwest would normalise the path. A topic may be `..`.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,70 +1,61 @@
-//! A minimal client for the gRPC health checking protocol.
+//! The gRPC health check.
 //!
 //! See <https://github.com/grpc/grpc/blob/master/doc/health-checking.md>.
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::Request;
-use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::task::JoinSet;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_client::HealthClient;
 
 use super::tcp::{Dialer, Failure};
 
-/// The maximum size of a response body.
+/// The maximum size of a response.
 const MAX_ANSWER_BYTES: usize = 4096;
 
-/// Calls `grpc.health.v1.Health/Check`. gRPC prefixes each message with a compression flag and a
-/// four-byte length.
+/// Calls `grpc.health.v1.Health/Check`, on a new connection.
 pub(super) async fn check(dialer: &Dialer, server: &str, service: &str) -> Result<(), Failure> {
-    let stream = dialer.connect(server).await?;
-    let io = TokioIo::new(stream);
+    let io = TokioIo::new(dialer.connect(server).await?);
     let (mut sender, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), io).await?;
     // Dropping the `JoinSet` closes the connection when the check finishes or times out.
     let mut task = JoinSet::new();
     task.spawn(connection);
-    // Encode the service name as protobuf field 1, which is omitted when empty.
-    let message = match u8::try_from(service.len())? {
-        0 => Vec::new(),
-        len => [&[0x0a, len], service.as_bytes()].concat(),
+    let channel = tower::service_fn(move |request| sender.send_request(request));
+    let mut client = HealthClient::with_origin(channel, format!("http://{server}").parse()?)
+        .max_decoding_message_size(MAX_ANSWER_BYTES);
+    let answer = match client.check(HealthCheckRequest { service: service.to_owned() }).await {
+        Ok(answer) => answer.into_inner(),
+        // The connection has failed.
+        Err(status) if std::error::Error::source(&status).is_some() => return Err(status.into()),
+        // Leave out the server's message, because all members can read why a check has failed.
+        Err(status) => return Err(format!("gRPC status {}", i32::from(status.code())).into()),
     };
-    let len = u32::try_from(message.len())?.to_be_bytes();
-    let request = Request::post(format!("http://{server}/grpc.health.v1.Health/Check"))
-        .header("content-type", "application/grpc")
-        .header("te", "trailers")
-        .body(Full::new(Bytes::from([&[0], &len[..], &message].concat())))?;
-    let (head, body) = sender.send_request(request).await?.into_parts();
-    let answer = Limited::new(body, MAX_ANSWER_BYTES).collect().await?;
-    let status = answer.trailers().unwrap_or(&head.headers).get("grpc-status");
-    let status = status.map(HeaderValue::to_str).transpose()?.unwrap_or("missing").to_owned();
-    if status != "0" {
-        return Err(format!("gRPC status {status}").into());
+    if answer.status() != ServingStatus::Serving {
+        return Err("not serving".into());
     }
-    // Skip the message prefix. Field 1 of the response is the status, where 1 means SERVING.
-    match answer.to_bytes().get(5..) {
-        Some([0x08, 1]) => Ok(()),
-        _ => Err("not serving".into()),
-    }
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-
+    use bytes::Bytes;
     use chisme::internal::{Resolver, ResolverSettings};
-    use hyper::Response;
+    use http_body_util::{BodyExt, Full};
     use hyper::body::Incoming;
-    use hyper::header::{HeaderMap, HeaderName};
+    use hyper::header::{HeaderMap, HeaderName, HeaderValue};
     use hyper::service::service_fn;
+    use hyper::{Request, Response};
 
     use super::*;
 
     /// A health endpoint that reports SERVING for `billing`, and NOT_SERVING for anything else.
+    /// Its answer has a second field, as that of a later version of the protocol may have.
     async fn answer_health(request: Request<Incoming>) -> Result<Response<BoxBody>, !> {
         assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
         let message = request.into_body().collect().await.expect("a message").to_bytes();
         let state = if message.ends_with(b"billing") { 1 } else { 2 };
-        let message = Full::new(Bytes::from(vec![0, 0, 0, 0, 2, 0x08, state]));
+        let message = Full::new(Bytes::from(vec![0, 0, 0, 0, 4, 0x08, state, 0x10, 7]));
         let trailers = HeaderMap::from_iter([(
             HeaderName::from_static("grpc-status"),
             HeaderValue::from_static("0"),

@@ -1,24 +1,15 @@
 //! HTTP and HTTPS health checks, including redirect handling.
 
-use bytes::Bytes;
-use data_encoding::BASE64;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Body;
-use hyper::header::{
-    ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderValue, LOCATION, USER_AGENT,
-};
-use hyper::http::response::Parts;
-use hyper::{HeaderMap, Method, Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
-use percent_encoding::percent_decode_str;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::task::JoinSet;
-use url::{Position, Url};
+use std::net::SocketAddr;
+
+use hyper::Uri;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderMap, HeaderValue, LOCATION};
+use reqwest::{Client, Method, Request, Response, StatusCode, Url};
 
 use super::excerpt::Excerpt;
-use super::tcp::{Dialer, Failure};
-use super::tls::{Verification, handshake, is_alert};
+use super::tcp::{Dialer, Failure, connect_to_any};
+use super::tls::{Verification, is_alert};
 use crate::agent::desired::check::{CheckResult, Health};
 use crate::api::health_check::CheckPlan;
 
@@ -28,19 +19,21 @@ const MAX_REDIRECTS: usize = 10;
 /// How much of a response body a check reads before it hangs up.
 const MAX_BODY_BYTES: usize = 1024 * 1024;
 
-/// Where a request is sent.
-struct Server {
-    /// `HOST:PORT`. The host is always that of the check's own URL.
-    address: String,
-    is_tls: bool,
-}
+/// The maximum number of headers in a response.
+const MAX_HEADERS: usize = 256;
 
 /// Where a redirect leads.
 enum Destination {
-    SameOrigin(Uri),
+    SameOrigin(Url),
     /// Another scheme or port of the same host.
     SameHost(Url),
     Elsewhere,
+}
+
+/// Resolves the host of one request.
+struct Addresses {
+    dialer: Dialer,
+    port: u16,
 }
 
 /// Runs an HTTP check. As in Consul, status 429 is a warning.
@@ -54,8 +47,6 @@ pub(super) async fn check(
     plan: &CheckPlan,
     output: &mut Excerpt,
 ) -> Result<CheckResult, Failure> {
-    let host = uri.host().unwrap_or_default();
-    let mut server = Server { address: server(uri), is_tls: is_tls(uri) };
     // A check that begins without TLS trusts the network anyway, and certificates rarely name the
     // local address that it uses.
     let verification = if plan.tls_skip_verify || !is_tls(uri) {
@@ -65,48 +56,48 @@ pub(super) async fn check(
     };
     let mut request = first_request(uri, plan)?;
     let mut has_moved = false;
-    let mut speaks_plain_http = None;
+    let mut plain_port = None;
     for _ in 0..=MAX_REDIRECTS {
         *output = Excerpt::default();
-        let stream = dialer.connect(&server.address).await?;
-        let response = if server.is_tls {
-            match send_over_tls(stream, host, verification, request.clone(), output).await {
-                Ok(response) => response,
-                // Behind a proxy that ends TLS, servers redirect to HTTPS on their own port.
-                Err(_) if speaks_plain_http == Some(server.address) => {
-                    return Ok(warning("a redirect to HTTPS on a port that speaks only HTTP"));
-                }
-                // The server runs, but wants a client certificate or its public name.
-                Err(failure) if has_moved && is_alert(&*failure) => {
-                    return Ok(warning("a redirect to an HTTPS server that refuses this check"));
-                }
-                Err(failure) => return Err(failure),
+        let port = request.url().port_or_known_default();
+        let is_tls = request.url().scheme() == "https";
+        let response = match send(dialer, verification, &request).await {
+            Ok(response) => response,
+            // Behind a proxy that ends TLS, servers redirect to HTTPS on their own port.
+            Err(_) if is_tls && port == plain_port => {
+                return Ok(warning("a redirect to HTTPS on a port that speaks only HTTP"));
             }
-        } else {
-            speaks_plain_http = Some(server.address.clone());
-            send(stream, request.clone(), output).await?
+            // The server runs, but wants a client certificate or its public name.
+            Err(failure) if has_moved && is_alert(&failure) => {
+                return Ok(warning("a redirect to an HTTPS server that refuses this check"));
+            }
+            Err(failure) => return Err(failure.into()),
         };
-        let status = response.status;
+        if !is_tls {
+            plain_port = port;
+        }
+        let status = response.status();
+        let location = response.headers().get(LOCATION).cloned();
+        read_body(response, output).await;
         if has_moved && has_credentials(uri, plan) && status.is_client_error() {
             return Ok(warning(&format!(
                 "HTTP status {}: another scheme or port does not get the check's credentials",
                 status.as_u16()
             )));
         }
-        let location = response.headers.get(LOCATION).filter(|_| status.is_redirection());
-        let Some(location) = location else { return Ok(result_of(status)) };
+        let Some(location) = location.filter(|_| status.is_redirection()) else {
+            return Ok(result_of(status));
+        };
         if plan.disable_redirects {
             return Err(
                 format!("HTTP status {}, and redirects are disabled", status.as_u16()).into()
             );
         }
-        match destination(&server, &request, location).unwrap_or(Destination::Elsewhere) {
-            Destination::SameOrigin(path) => redirect(&mut request, status, path),
+        match destination(&request, &location).unwrap_or(Destination::Elsewhere) {
+            Destination::SameOrigin(url) => *request.url_mut() = url,
             Destination::SameHost(url) => {
                 has_moved = true;
-                request = without_credentials(request.method(), &url)?;
-                redirect(&mut request, status, path_of(&url)?);
-                server = Server::at(host, &url);
+                request = Request::new(request.method().clone(), url);
             }
             Destination::Elsewhere => {
                 return Ok(warning(&format!(
@@ -115,16 +106,9 @@ pub(super) async fn check(
                 )));
             }
         }
+        change_method(&mut request, status);
     }
     Err(format!("more than {MAX_REDIRECTS} redirects").into())
-}
-
-impl Server {
-    /// Returns the server at `host` that has the scheme and port of `url`.
-    fn at(host: &str, url: &Url) -> Self {
-        let port = url.port_or_known_default().unwrap_or_default();
-        Self { address: format!("{host}:{port}"), is_tls: url.scheme() == "https" }
-    }
 }
 
 fn warning(reason: &str) -> CheckResult {
@@ -150,34 +134,12 @@ fn result_of(status: StatusCode) -> CheckResult {
     CheckResult::new(health, format!("HTTP status {}", status.as_u16()))
 }
 
-fn first_request(uri: &Uri, plan: &CheckPlan) -> Result<Request<Full<Bytes>>, Failure> {
-    let authority = uri.authority().map_or("", |authority| authority.as_str());
-    let (credentials, host) = authority.rsplit_once('@').unwrap_or(("", authority));
-    let mut headers = default_headers(host)?;
-    if !credentials.is_empty() {
-        let credentials: Vec<u8> = percent_decode_str(credentials).collect();
-        headers.insert(AUTHORIZATION, format!("Basic {}", BASE64.encode(&credentials)).parse()?);
-    }
-    // The user's headers replace these defaults.
-    headers.extend(HeaderMap::clone(&plan.headers.0));
-
-    let body = plan.body.clone().map(|body| body.0).unwrap_or_default();
-    let mut request = Request::new(Full::from(body));
-    *request.method_mut() = plan.method.clone().map_or(Method::GET, |method| method.0);
-    *request.uri_mut() = match uri.query() {
-        Some(query) => format!("{}?{query}", uri.path()).parse()?,
-        None => uri.path().parse()?,
-    };
-    *request.headers_mut() = headers;
+fn first_request(uri: &Uri, plan: &CheckPlan) -> Result<Request, Failure> {
+    let method = plan.method.clone().map_or(Method::GET, |method| method.0);
+    let mut request = Request::new(method, uri.to_string().parse()?);
+    *request.headers_mut() = HeaderMap::clone(&plan.headers.0);
+    *request.body_mut() = plan.body.clone().map(|body| body.0.into());
     Ok(request)
-}
-
-fn default_headers(host: &str) -> Result<HeaderMap, Failure> {
-    let mut headers = HeaderMap::new();
-    headers.insert(HOST, host.parse()?);
-    headers.insert(USER_AGENT, HeaderValue::from_static("chisme"));
-    headers.insert(ACCEPT, HeaderValue::from_static("*/*"));
-    Ok(headers)
 }
 
 /// Returns whether the check sends anything that may be secret: a password, a header or a body.
@@ -186,94 +148,112 @@ fn has_credentials(uri: &Uri, plan: &CheckPlan) -> bool {
     has_password || plan.body.is_some() || plan.headers.0.keys().any(|name| name != HOST)
 }
 
-/// Builds a request to the host and port of `url`, with none of the check's headers and no body.
-fn without_credentials(method: &Method, url: &Url) -> Result<Request<Full<Bytes>>, Failure> {
-    let mut request = Request::default();
-    *request.method_mut() = method.clone();
-    *request.headers_mut() = default_headers(&url[Position::BeforeHost..Position::AfterPort])?;
-    Ok(request)
-}
-
 /// Classifies the target of a redirect. Returns `None` if it is no URL.
-fn destination(
-    server: &Server,
-    request: &Request<Full<Bytes>>,
-    location: &HeaderValue,
-) -> Option<Destination> {
-    let scheme = if server.is_tls { "https" } else { "http" };
-    let requested = Url::parse(&format!("{scheme}://{}{}", server.address, request.uri())).ok()?;
-    let target = requested.join(str::from_utf8(location.as_bytes()).ok()?).ok()?;
+fn destination(request: &Request, location: &HeaderValue) -> Option<Destination> {
+    let requested = request.url();
+    let mut target = requested.join(str::from_utf8(location.as_bytes()).ok()?).ok()?;
     // Also accept the origin in the `Host` header, which the user may have overridden. Servers
     // build their redirect URLs from that header.
-    let host = request.headers().get(HOST)?.to_str().ok()?;
-    let virtual_host = Url::parse(&format!("{scheme}://{host}")).ok();
-    let is_virtual_host = virtual_host.is_some_and(|url| url.origin() == target.origin());
+    let is_virtual_host = virtual_host(request).is_some_and(|url| url.origin() == target.origin());
     if target.origin() == requested.origin() || is_virtual_host {
-        return Some(Destination::SameOrigin(path_of(&target).ok()?));
+        // Keep the check's own server and password.
+        let mut url = requested.clone();
+        url.set_path(target.path());
+        url.set_query(target.query());
+        return Some(Destination::SameOrigin(url));
     }
     // Another port of the name in the `Host` header usually belongs to a remote load balancer.
     if matches!(target.scheme(), "http" | "https") && target.host() == requested.host() {
+        target.set_username("").and(target.set_password(None)).ok()?;
         return Some(Destination::SameHost(target));
     }
     Some(Destination::Elsewhere)
 }
 
-fn path_of(url: &Url) -> Result<Uri, Failure> {
-    Ok(url[Position::BeforePath..Position::AfterQuery].parse()?)
+fn virtual_host(request: &Request) -> Option<Url> {
+    let host = request.headers().get(HOST)?.to_str().ok()?;
+    Url::parse(&format!("{}://{host}", request.url().scheme())).ok()
 }
 
-/// Rewrites `request` to follow a redirect (RFC 9110, section 15.4).
-fn redirect(request: &mut Request<Full<Bytes>>, status: StatusCode, path: Uri) {
-    *request.uri_mut() = path;
+/// Turns `request` into a GET if the redirect asks for that (RFC 9110, section 15.4).
+fn change_method(request: &mut Request, status: StatusCode) {
     if matches!(status, StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT) {
         return;
     }
     if request.method() != Method::HEAD {
         *request.method_mut() = Method::GET;
     }
-    *request.body_mut() = Full::default();
+    *request.body_mut() = None;
     request.headers_mut().remove(CONTENT_TYPE);
 }
 
-async fn send_over_tls(
-    stream: TcpStream,
-    host: &str,
+/// Sends a request once, on a new connection.
+async fn send(
+    dialer: &Dialer,
     verification: Verification,
-    request: Request<Full<Bytes>>,
-    output: &mut Excerpt,
-) -> Result<Parts, Failure> {
-    send(handshake(stream, host, verification).await?, request, output).await
+    request: &Request,
+) -> reqwest::Result<Response> {
+    let port = request.url().port_or_known_default().unwrap_or_default();
+    let client = client(dialer, verification, port)?;
+    // This turns a password in the URL into a header, which the user's own headers can replace.
+    let mut builder = client.request(request.method().clone(), request.url().clone());
+    builder = builder.headers(request.headers().clone());
+    let body = request.body().and_then(reqwest::Body::as_bytes).unwrap_or_default();
+    // hyper omits this header for an empty body, and some servers then answer with status 411.
+    if body.is_empty() && !request.method().is_safe() {
+        builder = builder.header(CONTENT_LENGTH, 0);
+    }
+    let response = builder.body(body.to_vec()).send().await;
+    // The URL may contain a secret, and all members can read why a check has failed.
+    response.map_err(reqwest::Error::without_url)
 }
 
-/// Sends a request. Returns the response head, and adds the body of a bad response to `output`.
-async fn send<S>(
-    stream: S,
-    mut request: Request<Full<Bytes>>,
-    output: &mut Excerpt,
-) -> Result<Parts, Failure>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    // Set `Content-Length: 0` explicitly. hyper omits the header for an empty body, and some
-    // servers reject such requests with status 411.
-    if !request.method().is_safe() && request.body().is_end_stream() {
-        request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(0));
-    }
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // Dropping the `JoinSet` closes the connection when the check finishes or times out.
-    let mut task = JoinSet::new();
-    task.spawn(connection);
-    let (head, body) = sender.send_request(request).await?.into_parts();
-    // Read the body, so that the service sees no broken pipe, and a stall runs into the timeout.
-    // As in Consul, only the status counts if the body is cut short.
-    let mut body = Limited::new(body, MAX_BODY_BYTES);
-    while let Some(Ok(frame)) = body.frame().await {
+fn client(dialer: &Dialer, verification: Verification, port: u16) -> reqwest::Result<Client> {
+    Client::builder()
+        .dns_resolver(Addresses { dialer: dialer.clone(), port })
+        .tls_backend_preconfigured(verification.config())
+        .no_proxy()
+        .redirect(reqwest::redirect::Policy::none())
+        .retry(reqwest::retry::never())
+        .pool_max_idle_per_host(0)
+        // Only the check's own timeout applies, because it leaves out the agent's pauses.
+        .tcp_user_timeout(None)
+        .user_agent("chisme")
+        .http1_allow_obsolete_multiline_headers_in_responses(true)
+        .http1_allow_spaces_after_header_name_in_responses(true)
+        .http1_ignore_invalid_headers_in_responses(true)
+        .http1_max_headers(MAX_HEADERS)
+        .build()
+}
+
+/// Reads the body, so that the service sees no broken pipe, and a stall runs into the timeout. As
+/// in Consul, only the status counts if the body is cut short.
+async fn read_body(mut response: Response, output: &mut Excerpt) {
+    let mut bytes = 0;
+    while bytes < MAX_BODY_BYTES
+        && let Ok(Some(chunk)) = response.chunk().await
+    {
+        bytes += chunk.len();
         // The check can still fail after a good response, and clients can read its output. They
         // must not get the pages of a server that only this host can reach.
-        if result_of(head.status).health != Health::Passing {
-            output.push(&frame.into_data().unwrap_or_default());
+        if result_of(response.status()).health != Health::Passing {
+            output.push(&chunk);
         }
     }
-    Ok(head)
+}
+
+impl Resolve for Addresses {
+    fn resolve(&self, name: Name) -> Resolving {
+        let dialer = self.dialer.clone();
+        let server = format!("{}:{}", name.as_str(), self.port);
+        Box::pin(async move {
+            let mut addrs = dialer.resolve(&server).await?;
+            // reqwest races IPv4 against IPv6, but within a family it waits for a silent address.
+            let ipv4 = addrs.iter().copied().filter(SocketAddr::is_ipv4).count();
+            if ipv4 > 1 || addrs.len() - ipv4 > 1 {
+                addrs = vec![connect_to_any(addrs).await?.peer_addr()?];
+            }
+            Ok(Box::new(addrs.into_iter()) as Addrs)
+        })
+    }
 }

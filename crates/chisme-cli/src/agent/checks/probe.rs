@@ -9,7 +9,7 @@ use chisme_terminal::io_message;
 use super::excerpt::Excerpt;
 use super::hang::HangWatch;
 use super::published::{PublishedPort, Verified};
-use super::tcp::{Dialer, Failure};
+use super::tcp::{Dialer, Failure, causes};
 use super::{http, script};
 use crate::agent::desired::check::{CheckResult, ExitOne, Health, Reaction};
 use crate::api::health_check::{CheckPlan, CheckTarget};
@@ -97,10 +97,12 @@ fn is_refusal(failure: &Failure) -> bool {
     error.is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
 }
 
-/// Formats a check failure for the operator.
+/// Formats a check failure for the operator, without the layers that the HTTP client has added.
 pub(super) fn reason(error: &(dyn Error + 'static)) -> String {
-    match error.downcast_ref::<io::Error>() {
+    let cause = causes(error).find(|cause| cause.is::<io::Error>() || cause.is::<hyper::Error>());
+    let cause = cause.unwrap_or(error);
+    match cause.downcast_ref::<io::Error>() {
         Some(error) => io_message(error),
-        None => chisme_terminal::with_causes(error),
+        None => chisme_terminal::with_causes(cause),
     }
 }

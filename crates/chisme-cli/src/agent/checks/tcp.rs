@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 use chisme::internal::Resolver;
 use chisme::seed::SeedError;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use tokio::net::TcpStream;
@@ -32,6 +34,9 @@ const MAX_WAITING_CONNECTIONS: usize = 256;
 /// How long a check waits for a lookup before it uses the previous addresses (RFC 8767). A dead
 /// name server delays each lookup for longer than a check may take.
 const STALE_ANSWER_DELAY: Duration = Duration::from_millis(200);
+
+/// How long an address may be silent before the next one is tried too, as RFC 8305 recommends.
+const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 
 pub(super) type Failure = Box<dyn Error + Send + Sync>;
 
@@ -83,26 +88,13 @@ impl Dialer {
         Arc::clone(&self.waiting_connections).try_acquire_owned().ok()
     }
 
-    /// Connects to `HOST:PORT`, trying each address of the host in turn.
+    /// Connects to `HOST:PORT`. Tries the host's next address as soon as one fails, and also while
+    /// the earlier ones are silent (RFC 8305).
     pub(super) async fn connect(&self, server: &str) -> io::Result<TcpStream> {
-        let mut failure: Option<io::Error> = None;
-        for addr in self.resolve(server).await? {
-            match TcpStream::connect(addr).await {
-                Ok(stream) => return Ok(stream),
-                // Keep the first error, unless it was a local problem such as an unusable address
-                // family. In that case, prefer a later error, which says more about the service.
-                Err(error)
-                    if failure.as_ref().is_none_or(|first| is_resource_exhaustion(first)) =>
-                {
-                    failure = Some(error);
-                }
-                Err(_) => {}
-            }
-        }
-        Err(failure.unwrap_or_else(|| io::ErrorKind::NotFound.into()))
+        connect_to_any(self.resolve(server).await?).await
     }
 
-    async fn resolve(&self, server: &str) -> io::Result<Vec<SocketAddr>> {
+    pub(super) async fn resolve(&self, server: &str) -> io::Result<Vec<SocketAddr>> {
         if let Ok(addr) = server.parse() {
             return Ok(vec![addr]);
         }
@@ -155,6 +147,25 @@ impl Dialer {
     }
 }
 
+pub(super) async fn connect_to_any(addrs: Vec<SocketAddr>) -> io::Result<TcpStream> {
+    let mut addrs = addrs.into_iter();
+    let mut attempts = FuturesUnordered::new();
+    let mut failure: Option<io::Error> = None;
+    loop {
+        attempts.extend(addrs.next().map(TcpStream::connect));
+        let Ok(ended) = timeout(NEXT_ADDRESS_DELAY, attempts.next()).await else { continue };
+        match ended {
+            None => return Err(failure.unwrap_or_else(|| io::ErrorKind::NotFound.into())),
+            Some(Ok(stream)) => return Ok(stream),
+            // Keep the first error, unless it was a local problem such as an unusable address
+            // family. In that case, prefer a later error, which says more about the service.
+            Some(Err(error)) => {
+                failure = failure.filter(|first| !is_resource_exhaustion(first)).or(Some(error));
+            }
+        }
+    }
+}
+
 /// Converts a lookup failure into an I/O error. The resolver does not report running out of
 /// sockets, so this detects that case by trying to open one.
 fn explain(host: &str, error: &SeedError) -> io::Error {
@@ -167,15 +178,17 @@ fn explain(host: &str, error: &SeedError) -> io::Error {
 /// Returns whether the error means that the agent ran out of processes, file descriptors, memory or
 /// ports. Such an error says nothing about the service's health.
 pub(super) fn is_resource_exhaustion(error: &(dyn Error + 'static)) -> bool {
-    let mut cause = Some(error);
-    while let Some(error) = cause {
-        let code = error.downcast_ref::<io::Error>().and_then(io::Error::raw_os_error);
-        if let Some(code) = code {
-            let code = Errno::from_raw_os_error(code);
-            return [Errno::AGAIN, Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::ADDRNOTAVAIL]
-                .contains(&code);
-        }
-        cause = error.source();
-    }
-    false
+    let code = causes(error).find_map(|cause| cause.downcast_ref::<io::Error>()?.raw_os_error());
+    let local = [Errno::AGAIN, Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::ADDRNOTAVAIL];
+    code.is_some_and(|code| local.contains(&Errno::from_raw_os_error(code)))
+}
+
+/// Returns an error and its causes, including those that an [`io::Error`] wraps.
+pub(super) fn causes<'a>(
+    error: &'a (dyn Error + 'static),
+) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |&error| match error.downcast_ref::<io::Error>() {
+        Some(wrapper) => Some(wrapper.get_ref()?),
+        None => error.source(),
+    })
 }
