@@ -74,7 +74,9 @@ fn gauges_follow_readiness_and_local_services() {
         agent.run(&Vec::from_iter(format!("services {command}").split(' '))).expect_success();
         let text = api.get("/metrics").body;
         let prefix = r#"chisme_local_services{service_name="db",status="#;
-        let series: Vec<_> = text.lines().filter_map(|line| line.strip_prefix(prefix)).collect();
+        let mut series: Vec<_> =
+            text.lines().filter_map(|line| line.strip_prefix(prefix)).collect();
+        series.sort();
         assert_eq!(series, expected);
     }
 }

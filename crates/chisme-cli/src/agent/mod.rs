@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chisme::Cluster;
+use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::Mutex;
 
 use self::candidacies::Candidacies;
@@ -30,7 +31,6 @@ use self::desired::state::Departure;
 use self::registry::handle::Registry;
 use self::reload::handle::ReloadHandle;
 use self::seeds::saved_peers::SavedPeers;
-use self::status::metrics::Metrics;
 use self::status::notices::Notices;
 use self::status::refusals::Refusals;
 use self::streams::event_log::EventLog;
@@ -51,7 +51,7 @@ pub(crate) struct AgentState {
     pub(crate) versions: Versions,
     /// The answers that equal queries share.
     pub(crate) answers: Answers,
-    pub(crate) metrics: Metrics,
+    pub(crate) metrics: PrometheusHandle,
     /// The local node's tags, services and health checks.
     pub(crate) registry: Registry,
     /// Leader election candidacies held on behalf of client programs.
@@ -85,7 +85,7 @@ pub(crate) struct Setup {
     pub(crate) started: Instant,
     pub(crate) dns_ttl: Duration,
     pub(crate) max_members: usize,
-    pub(crate) metrics: Metrics,
+    pub(crate) metrics: PrometheusHandle,
     pub(crate) notices: Notices,
     pub(crate) origins: Origins,
     pub(crate) cookie_file: Arc<Mutex<CookieFile>>,

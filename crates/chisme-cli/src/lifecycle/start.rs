@@ -34,7 +34,7 @@ use crate::agent::reload;
 use crate::agent::reload::handle::ReloadHandle;
 use crate::agent::seeds::saved_peers::SavedPeers;
 use crate::agent::seeds::sources::SeedSources;
-use crate::agent::status::metrics::Metrics;
+use crate::agent::status::metrics;
 use crate::agent::status::notices::Notices;
 use crate::agent::token_file::TokenFile;
 use crate::agent::{AgentState, Setup};
@@ -120,7 +120,7 @@ async fn run_node(
     let dir_changes = dir_watcher::follow(runtime_dir.clone(), settings.cookie_files());
     let changes = dir_changes.subscribe();
     let siblings = follow_siblings(&settings, changes.clone());
-    let metrics = record_metrics()?;
+    let metrics = metrics::install()?;
     let started = Instant::now();
     let record = restored.state.record();
     let peer_marker = PeerMarker::read(claim.peer_marker_path());
@@ -252,14 +252,6 @@ fn follow_advertised(settings: &Settings, cluster: &Cluster, resolver: Resolver)
         let known = settings.advertise.clone();
         tokio::spawn(address_changes::follow(cluster.clone(), entries, known, resolver));
     }
-}
-
-/// Installs the process's metrics recorder.
-fn record_metrics() -> anyhow::Result<Metrics> {
-    let metrics = Metrics::default();
-    ::metrics::set_global_recorder(metrics.clone())
-        .context("cannot install the metrics recorder")?;
-    Ok(metrics)
 }
 
 /// Drains the remaining events if the node left gracefully, and stops the node otherwise.

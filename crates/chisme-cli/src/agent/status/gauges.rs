@@ -1,15 +1,18 @@
-//! The agent's gauges for readiness, problems and local services. Each scrape computes them from
-//! the current state, so they cannot go stale, and cost an idle agent nothing.
+//! The agent's gauges for readiness, problems, local services and jobs. Each scrape computes them
+//! from the current state, so they cannot go stale, and cost an idle agent nothing.
 
+use chisme::Cluster;
+use chisme::internal::MemberExt;
+use chisme_proto::Subject;
 use metrics::{describe_gauge, gauge, with_local_recorder};
 
-use super::metrics::Metrics;
+use super::metrics::recorder;
 use crate::agent::desired::state::DesiredState;
 use crate::api::status::StatusReport;
 
 /// Renders the gauges in the Prometheus text format.
-pub(crate) fn render(report: &StatusReport, state: &DesiredState) -> String {
-    let gauges = Metrics::default();
+pub(crate) fn render(report: &StatusReport, state: &DesiredState, cluster: &Cluster) -> String {
+    let gauges = recorder();
     with_local_recorder(&gauges, || {
         describe_gauge!("chisme_ready", "1 if the agent is ready");
         gauge!("chisme_ready").set(u8::from(report.not_ready.is_none()));
@@ -37,6 +40,25 @@ pub(crate) fn render(report: &StatusReport, state: &DesiredState) -> String {
             gauge!("chisme_local_services_slow", &labels[..1])
                 .increment(u8::from(service.is_slow()));
         }
+
+        set_job_gauges(cluster);
     });
-    gauges.render()
+    gauges.handle().render()
+}
+
+/// Sets the gauges of the jobs for which this node is a candidate.
+fn set_job_gauges(cluster: &Cluster) {
+    describe_gauge!("chisme_job_leading", "1 if this node leads the job");
+    describe_gauge!("chisme_job_spare_votes", "Voters that the job can lose and keep a majority");
+    let snapshot = cluster.snapshot();
+    let candidacies = snapshot.local().record().candidacies();
+    if candidacies.is_empty() {
+        return;
+    }
+    for job in cluster.jobs() {
+        let Some(own) = candidacies.get(&Subject::Job(job.name.clone())) else { continue };
+        let labels = [("election", job.name)];
+        gauge!("chisme_job_leading", &labels).set(u8::from(own.term.is_some()));
+        gauge!("chisme_job_spare_votes", &labels).set(job.voters as f64 - job.majority as f64);
+    }
 }

@@ -1,7 +1,7 @@
 //! What the agent tells operators about itself.
 
 pub(crate) mod gauges; // the metrics that each scrape computes
-pub(crate) mod metrics; // records metrics, and renders them for Prometheus
+pub(crate) mod metrics; // records the other metrics
 pub(crate) mod notices; // the latest incident of each kind
 mod problems; // what is wrong with this agent now
 pub(crate) mod redaction; // removes secrets from error messages

@@ -85,7 +85,7 @@ pub(crate) async fn metrics(State(shared): State<HandlerState>) -> Result<Respon
     let report = report(shared.clone()).await?;
     let mut text = shared.agent.metrics.render();
     if let Ok(report) = report {
-        text += &gauges::render(&report, &shared.agent.registry.state());
+        text += &gauges::render(&report, &shared.agent.registry.state(), &shared.agent.cluster);
     }
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response())
 }
