@@ -3,6 +3,7 @@
 
 use std::fs::{self, Permissions};
 use std::hash::Hasher;
+use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
@@ -12,7 +13,8 @@ use chisme::NodeName;
 use fnv::FnvHasher;
 
 use super::directory::RuntimeDir;
-use super::node_file::{NodeFile, read_node, replace_file};
+use super::node_file::{NodeFile, read_node};
+use crate::process::disk::replace_file;
 
 /// The longest Unix socket path that all supported systems accept, in bytes.
 pub(super) const MAX_SOCKET_PATH: usize = 103;
@@ -84,7 +86,8 @@ impl Claim {
     /// Writes this agent's node file.
     pub(crate) fn publish(&self, mut node: NodeFile) -> anyhow::Result<()> {
         node.socket = self.socket.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        replace_file(&self.json, &serde_json::to_vec(&node)?)
+        let json = serde_json::to_vec(&node)?;
+        replace_file(&self.json, "json.new", |file| file.write_all(&json))
             .with_context(|| format!("cannot write {}", self.json.display()))
     }
 

@@ -1,9 +1,7 @@
 //! The node file, `NAME.json`, which describes an agent to other processes.
 
-use std::fs::{self, Permissions};
-use std::io;
+use std::fs;
 use std::net::SocketAddr;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -25,16 +23,6 @@ pub(crate) struct NodeFile {
     pub(crate) socket: String,
     /// The file that the cookie was read from, if any.
     pub(crate) cookie_file: Option<PathBuf>,
-}
-
-/// Replaces a file atomically so that readers never see a partial write. Sets its mode to 0600.
-pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut unfinished = path.as_os_str().to_owned();
-    unfinished.push(".new");
-    let unfinished = PathBuf::from(unfinished);
-    fs::write(&unfinished, content)?;
-    fs::set_permissions(&unfinished, Permissions::from_mode(0o600))?;
-    fs::rename(&unfinished, path)
 }
 
 pub(super) fn read_node(path: &Path) -> Option<NodeFile> {

@@ -12,11 +12,10 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::process::disk::sync_parent;
+use crate::process::disk::{replace_file, sync_parent};
 
 /// The maximum number of bytes to read. The limits on checks, leases and record size keep a valid
 /// state file below this size.
@@ -206,23 +205,7 @@ fn update_file(path: &Path, content: Option<&[u8]>) -> io::Result<()> {
     if has_same_length && fs::read(path).is_ok_and(|present| present == content) {
         return Ok(());
     }
-    let unfinished = path.with_extension("new");
-    let written = write_durably(&unfinished, content).and_then(|()| fs::rename(&unfinished, path));
-    if written.is_err() {
-        // Remove the temporary file to free its space, in case the disk is full.
-        _ = fs::remove_file(&unfinished);
-    }
-    written
-}
-
-/// Writes a file and syncs it to disk. Only the current user can read the file, because check
-/// definitions may contain passwords.
-fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut file =
-        File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-    file.write_all(content)?;
-    // Sync before the rename. Otherwise a power loss could leave an empty state file.
-    file.sync_data()
+    replace_file(path, "new", |file| file.write_all(content))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 //! cluster name under which they were saved, so that a host which is moved does not merge two
 //! clusters.
 
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Write};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,8 +22,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::config::seed_setting::SeedSetting;
 use crate::config::settings::Settings;
+use crate::process::disk::replace_file;
 use crate::runtime_dir::claim::hashed_stem;
-use crate::runtime_dir::node_file::replace_file;
 
 const MAX_PEERS: usize = 8;
 
@@ -166,7 +166,7 @@ impl SavedPeers {
         let path = self.path.clone();
         let json = serde_json::to_vec(saved).ok().filter(|_| !saved.peers.is_empty());
         let result = in_background(move || match json {
-            Some(json) => replace_file(&path, &json),
+            Some(json) => replace_file(&path, "addresses.new", |file| file.write_all(&json)),
             None => std::fs::remove_file(path),
         })
         .await;

@@ -1,9 +1,9 @@
 //! Saves a rotated cookie: replaces the cookie file atomically, unless another cluster uses that
 //! file.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::Write;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 use chisme::Cookie;
@@ -13,29 +13,23 @@ use chisme_terminal::io_message;
 use super::read::read_text;
 use super::sources::CookieSources;
 use crate::config::flags::AgentArgs;
-use crate::process::disk::sync_parent;
+use crate::process::disk::{replace_file, sync_parent};
 use crate::process::home_dir::tilde;
 use crate::runtime_dir::directory::RuntimeDir;
 
 /// Atomically replaces the file at `path` with one containing `cookie`. `known` is the cookie that
 /// the agent expects the old file to contain.
 fn replace(path: &Path, cookie: &Cookie, known: Option<&Cookie>) -> std::io::Result<()> {
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(format!(".{}", std::process::id()));
-    let new = path.with_file_name(name);
-    // Remove any temporary file left by a crashed process with the same PID. `create_new` then
-    // ensures that we don't write to a file created by someone else.
-    _ = std::fs::remove_file(&new);
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
-    let written = write_new(path, &mut file, cookie).and_then(|()| {
-        expect_no_other_cookie(path, cookie, known)?;
-        std::fs::rename(&new, path)?;
-        sync_parent(path)
-    });
-    if written.is_err() {
-        _ = std::fs::remove_file(&new);
-    }
-    written
+    // Several agents may save to this file at once.
+    replace_file(path, &format!("new-{}", std::process::id()), |file| {
+        keep_owner(path, file)?;
+        file.write_all(cookie.expose_secret())?;
+        file.write_all(b"\n")?;
+        // Sync first, so that as little time as possible passes between this check and the rename.
+        file.sync_all()?;
+        expect_no_other_cookie(path, cookie, known)
+    })?;
+    sync_parent(path)
 }
 
 /// Fails if the file contains a strong cookie other than `new` or `known`.
@@ -53,14 +47,6 @@ fn expect_no_other_cookie(
         return Ok(());
     }
     Err(std::io::Error::other("it has another new cookie, which is not in use yet"))
-}
-
-/// Writes the file that will replace the one at `path`.
-fn write_new(path: &Path, file: &mut File, cookie: &Cookie) -> std::io::Result<()> {
-    keep_owner(path, file)?;
-    file.write_all(cookie.expose_secret())?;
-    file.write_all(b"\n")?;
-    file.sync_all()
 }
 
 /// Copies the old file's owner and mode to the new file, if permitted.
