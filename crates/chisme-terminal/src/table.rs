@@ -1,13 +1,14 @@
 //! Tables and colours. Colours are used only on a terminal, and a non-empty `NO_COLOR` disables
 //! them.
 
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 
-use tabwriter::TabWriter;
+use console::{Alignment, Style, measure_text_width, pad_str};
 
 use crate::escape::escape_controls;
 
 const EMPTY_CELL: &str = "-";
+const COLUMN_GAP: usize = 2;
 
 /// Returns whether stdout is a terminal on which text can be overwritten.
 pub fn stdout_is_live() -> bool {
@@ -26,7 +27,7 @@ pub fn stderr_has_colours() -> bool {
 }
 
 fn colours_enabled() -> bool {
-    // Per https://no-color.org, only a non-empty value disables colours.
+    // Per https://no-color.org, only a non-empty value disables colours. For `console`, any does.
     let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     !refused && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }
@@ -47,13 +48,13 @@ pub enum Colour {
 impl Colour {
     /// Returns `text` in this colour.
     pub fn paint(self, text: &str) -> String {
-        let code = match self {
-            Self::Green => 32,
-            Self::Yellow => 33,
-            Self::Red => 31,
-            Self::Grey => 90,
+        let style = match self {
+            Self::Green => Style::new().green(),
+            Self::Yellow => Style::new().yellow(),
+            Self::Red => Style::new().red(),
+            Self::Grey => Style::new().black().bright(),
         };
-        format!("\x1b[{code}m{text}\x1b[0m")
+        style.force_styling(true).apply_to(text).to_string()
     }
 }
 
@@ -109,11 +110,11 @@ impl Table {
     }
 
     /// Moves the columns with these titles, one after the other, to lines below their rows, until
-    /// the rows are at most `width` characters long. A terminal would otherwise wrap the rows.
+    /// the rows are at most `width` columns wide. A terminal would otherwise wrap the rows.
     #[must_use]
     pub fn fitted(mut self, width: usize, movable: &[&str]) -> Self {
         for title in movable {
-            if self.aligned(false).iter().all(|line| line.chars().count() <= width) {
+            if self.aligned(false).iter().all(|line| measure_text_width(line) <= width) {
                 break;
             }
             let Some(column) = self.titles.iter().position(|one| one.text == *title) else {
@@ -148,14 +149,20 @@ impl Table {
 
     /// Returns the header, and one line for each row.
     fn aligned(&self, has_colours: bool) -> Vec<String> {
-        let mut aligned = TabWriter::new(Vec::new()).ansi(true);
-        for cells in std::iter::once(&self.titles).chain(self.rows.iter().map(|row| &row.cells)) {
-            let texts: Vec<String> = cells.iter().map(|cell| cell.shown(has_colours)).collect();
-            writeln!(aligned, "{}", texts.join("\t")).expect("memory can be written");
+        let rows = std::iter::once(&self.titles).chain(self.rows.iter().map(|row| &row.cells));
+        let mut widths = vec![0; self.titles.len()];
+        for (column, cell) in rows.clone().flat_map(|cells| cells.iter().enumerate()) {
+            widths[column] = widths[column].max(measure_text_width(&cell.text) + COLUMN_GAP);
         }
-        let aligned = aligned.into_inner().expect("memory can be written");
-        let aligned = String::from_utf8(aligned).expect("the table is valid UTF-8");
-        aligned.lines().map(|line| line.trim_end().to_owned()).collect()
+        let mut lines = Vec::new();
+        for cells in rows {
+            let mut line = String::new();
+            for (cell, &width) in cells.iter().zip(&widths) {
+                line += &pad_str(&cell.shown(has_colours), width, Alignment::Left, None);
+            }
+            lines.push(line.trim_end().to_owned());
+        }
+        lines
     }
 }
 

@@ -61,14 +61,7 @@ pub(super) enum Drain {
 impl<'a> Registration<'a> {
     pub(super) fn new(name: &'a str, spec: &'a ServiceSpec, target: &'a Target) -> Self {
         let holder = format!("{:016x}", rand::random::<u64>());
-        Self {
-            name,
-            spec,
-            target,
-            holder,
-            agent: RefCell::default(),
-            dns_ttl: Cell::default(),
-        }
+        Self { name, spec, target, holder, agent: RefCell::default(), dns_ttl: Cell::default() }
     }
 
     /// Registers the service and renews its lease forever. Keeps retrying if no agent is running.

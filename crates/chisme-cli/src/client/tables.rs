@@ -6,7 +6,7 @@ use chisme::internal::MemberExt;
 use chisme::{Instance, Member, MemberState, Service, ServiceStatus};
 use chisme_proto::agent_details;
 use chisme_terminal::Table;
-use rustix::termios::tcgetwinsize;
+use console::Term;
 
 use super::colours;
 use super::requests::ServiceRow;
@@ -60,9 +60,9 @@ pub(super) fn member_table(
 /// columns go below their rows. A pipe gets one line for each row.
 pub(super) fn render(table: Table, movable: &[&str]) -> String {
     let table = table.without_empty_columns();
-    match tcgetwinsize(std::io::stdout()) {
-        Ok(size) if size.ws_col > 0 => table.fitted(size.ws_col.into(), movable).render(),
-        _ => table.render(),
+    match Term::stdout().size_checked() {
+        Some((_, width)) => table.fitted(width.into(), movable).render(),
+        None => table.render(),
     }
 }
 

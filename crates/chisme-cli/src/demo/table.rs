@@ -86,10 +86,7 @@ impl Screen {
 
     /// Prints a title, after an empty line.
     pub(super) fn title(&self, text: &str) -> io::Result<()> {
-        if self.colours {
-            return print(&format!("\n\x1b[1m{text}\x1b[0m\n"));
-        }
-        print(&format!("\n{text}\n"))
+        print(&format!("\n{}\n", console::style(text).bold().force_styling(self.colours)))
     }
 
     /// Prints a step's title, followed by the live table if stdout is a terminal.

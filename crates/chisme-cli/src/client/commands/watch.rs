@@ -8,7 +8,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::bail;
 use chisme::{Member, MemberState};
 use chisme_terminal::{UsageError, escape_controls, out, stdout_has_colours, stdout_is_live};
-use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
+use console::Term;
+use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use tokio::sync::oneshot;
 
 use crate::api::events::EventLine;
@@ -24,9 +25,6 @@ const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum number of events kept for display.
 const MAX_EVENTS: usize = 100;
-
-/// The columns and rows to assume if the terminal does not report its size.
-const DEFAULT_SIZE: (usize, usize) = (80, 24);
 
 /// Switches to the alternate screen so that the terminal's contents can be restored on exit.
 const ENTER_ALTERNATE_SCREEN: &str = "\x1b[?1049h";
@@ -122,13 +120,8 @@ async fn show(agent: &Client) -> anyhow::Result<ExitCode> {
             Err(ClientError::NoAgent { .. } | ClientError::Disconnected(_)) => bail!(AGENT_STOPPED),
             frame => frame?,
         };
-        let (width, height) = match tcgetwinsize(std::io::stdout()) {
-            Ok(size) if size.ws_col > 0 && size.ws_row > 0 => {
-                (size.ws_col.into(), size.ws_row.into())
-            }
-            _ => DEFAULT_SIZE,
-        };
-        let lines = lines(&frame, &latest, height, stdout_has_colours());
+        let (height, width) = Term::stdout().size();
+        let lines = lines(&frame, &latest, height.into(), stdout_has_colours());
         let lines: Vec<String> = lines.iter().map(|line| clip(line, width)).collect();
         out(&format!("{BEGIN_FRAME}{}{END_FRAME}", lines.join("\n")))?;
     }
@@ -196,30 +189,8 @@ fn lines(
 
 /// Shortens a line to `width` columns, and keeps its colours. The terminal would write all further
 /// characters into the last column.
-fn clip(line: &str, width: usize) -> String {
-    let mut clipped = String::new();
-    let mut columns = 0;
-    let mut last_column = None;
-    let mut is_in_colour_code = false;
-    for character in line.chars() {
-        if is_in_colour_code || character == '\x1b' {
-            is_in_colour_code = character != 'm';
-            clipped.push(character);
-            continue;
-        }
-        columns += 1;
-        if columns == width {
-            last_column = Some(clipped.len());
-        }
-        if columns <= width {
-            clipped.push(character);
-        }
-    }
-    if let Some(start) = last_column.filter(|_| columns > width) {
-        clipped.remove(start);
-        clipped.insert(start, '…');
-    }
-    clipped
+fn clip(line: &str, width: u16) -> String {
+    console::truncate_str(line, width.into(), "…").into_owned()
 }
 
 /// Appends a table of at most `max_lines` lines. If the table has to be truncated, its last line
