@@ -13,7 +13,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::node;
 
-
 const CUSTOMERS: u64 = 30;
 const QUERY_TIME: Duration = millis(5);
 

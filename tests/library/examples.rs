@@ -1,6 +1,5 @@
 //! Runs the examples that need no sockets on the in-memory network, and checks their output.
 
-
 use std::future::pending;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};

@@ -7,6 +7,7 @@ use chisme_sim::report::compare_with_paper;
 use chisme_sim::scenario::{Scenario, ScenarioError};
 use chisme_sim::sentences::describe_point;
 use chisme_sim::{Judged, Live, Point, Results};
+use maud::{Html, html};
 
 use crate::experiment::Experiment;
 use crate::history::{DEFAULT_DETECTOR, History, ShownNodes};
@@ -70,12 +71,13 @@ impl Report<'_> {
         Ok(page::report(&summary, &self.replay(replayed)))
     }
 
-    fn overview(&self) -> String {
-        if self.results.is_empty() {
-            return String::new();
+    fn overview(&self) -> Html {
+        html! {
+            @if !self.results.is_empty() {
+                (sweep::draw(self.scenario, self.results))
+                (paper::compare(&compare_with_paper(self.scenario, self.results)))
+            }
         }
-        let plots = sweep::draw(self.scenario, self.results);
-        plots + &paper::compare(&compare_with_paper(self.scenario, self.results))
     }
 
     /// Says which of the runs the figures and the timeline show.
@@ -160,7 +162,7 @@ mod tests {
         let report =
             Report { scenario, replayed, results: &[], targets: &[], context: evil, details: evil };
         let page = report.to_html().expect("valid");
-        assert!(!page.contains("<script>alert") && page.contains("&lt;script>alert"));
+        assert!(!page.contains("<script>alert") && page.contains("&lt;script&gt;alert"));
         for word in ["src=", "play.css", "\nimport "] {
             assert!(!page.contains(word), "the page needs nothing else: {word}");
         }

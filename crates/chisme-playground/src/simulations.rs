@@ -199,7 +199,7 @@ impl Simulations {
             title,
             lead: "",
             context,
-            overview: String::new(),
+            overview: maud::Html::default(),
             runs,
             footnote: String::new(),
             details,

@@ -8,7 +8,6 @@
 //! Times are Unix seconds, and `OWNED_KEYS` has one bit per key. An instance deadlocks when it
 //! reads a line from its standard input.
 
-
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
@@ -17,7 +16,6 @@ use chisme::{Cluster, Cookie, Instance, Owners, select, shutdown_signal};
 use chisme_examples::quota::{Database, Quota, SERVICE, call};
 use tokio::runtime::Handle;
 use tokio::time::interval;
-
 
 const PORT: u16 = 8080;
 const KEYS: u32 = 64;

@@ -7,11 +7,12 @@
 
 use std::time::Duration;
 
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use crate::experiment::{DETECTORS, Experiment};
 use crate::history::{History, MAX_NODES};
-use crate::summary::{Summary, escape};
+use crate::summary::Summary;
 
 pub(crate) const PAGE: &str = include_str!("page.html");
 pub(crate) const STYLE: &str = include_str!("play.css");
@@ -39,10 +40,10 @@ pub(crate) fn offer(experiment: &Experiment, scenarios: &[Value], longest: Durat
 /// `module` is this crate compiled to WebAssembly, compressed with gzip, and encoded in Base64. The
 /// `build` script produces it.
 pub fn single_file(module: &str) -> String {
-    let data = format!(
-        "<script type=\"text/plain\" id=\"module\">{module}</script>\n\
-         <script type=\"text/plain\" id=\"worker\">{WORKER}</script>"
-    );
+    let data = html! {
+        script type="text/plain" id="module" { (module) }
+        script type="text/plain" id="worker" { (Html::from_already_escaped_const(WORKER)) }
+    };
     inline(PAGE, &data)
 }
 
@@ -68,24 +69,26 @@ pub(crate) fn report(summary: &Summary<'_>, replay: &Replay<'_>) -> String {
     });
     // Escape `<` so that a `</script>` in the data cannot close the element.
     let saved = saved.to_string().replace('<', "\\u003c");
-    let title = escape(summary.title);
-    let caption = escape(&replay.caption);
-    let results = format!(r#"{}<h2 id="replay">Replay: {caption}</h2>"#, summary.to_html());
-    let page = replace(PAGE, "<title>chisme playground", &format!("<title>{title} · chisme"));
+    let title = html! { title { (summary.title) " · chisme" } };
+    let results = html! { (summary.to_html()) h2 #replay { "Replay: " (replay.caption) } };
+    let page = replace(PAGE, "<title>chisme playground</title>", &title.into_string());
     let page = replace(&page, "<span>playground", "<span>report");
     let page = replace(&page, "<body>", r#"<body class="saved">"#);
-    let page = replace(&page, "<!-- The results in a report -->", &results);
-    inline(&page, &format!(r#"<script type="application/json" id="saved">{saved}</script>"#))
+    let page = replace(&page, "<!-- The results in a report -->", &results.into_string());
+    inline(
+        &page,
+        &html! { script type="application/json" id="saved" { (Html::from_already_escaped(saved)) } },
+    )
 }
 
 /// Inlines the stylesheet and scripts into the page, along with the `data` elements that the
 /// scripts read.
-fn inline(page: &str, data: &str) -> String {
-    let style = format!("<style>{STYLE}</style>");
+fn inline(page: &str, data: &Html) -> String {
+    let style = html! { style { (Html::from_already_escaped_const(STYLE)) } };
     let script = [ENGINE, HISTORY, PICTURE, PLAY].map(without_imports).concat();
-    let script = format!("{data}\n<script type=\"module\">{script}</script>");
-    let page = replace(page, r#"<link rel="stylesheet" href="play.css">"#, &style);
-    replace(&page, r#"<script type="module" src="play.js"></script>"#, &script)
+    let script = html! { (data) script type="module" { (Html::from_already_escaped(script)) } };
+    let page = replace(page, r#"<link rel="stylesheet" href="play.css">"#, &style.into_string());
+    replace(&page, r#"<script type="module" src="play.js"></script>"#, &script.into_string())
 }
 
 fn replace(page: &str, place: &str, content: &str) -> String {

@@ -3,8 +3,9 @@
 use chisme_sim::Counts;
 use chisme_sim::outcome::{Answers, DetectionTime, Figures, JobFigures};
 use chisme_sim::sentences::{percent, traffic};
+use maud::{Html, html};
 
-use super::text::{duration, escape};
+use super::text::duration;
 use super::{Judgement, Run};
 
 struct Figure {
@@ -15,23 +16,22 @@ struct Figure {
 }
 
 /// Returns a run's setting, figures and judgement.
-pub(super) fn card(run: &Run<'_>) -> String {
-    let mut html = r#"<div class="card">"#.to_owned();
-    if !run.setting.is_empty() {
-        html += &format!("<h3>{}</h3>", escape(&run.setting));
+pub(super) fn card(run: &Run<'_>) -> Html {
+    html! {
+        div.card {
+            @if !run.setting.is_empty() { h3 { (run.setting) } }
+            div.figures {
+                @for Figure { value, label, is_bad } in figures(run) {
+                    p { b.bad[is_bad] { (value) } " " (label) }
+                }
+            }
+            @match &run.judgement {
+                Some(Judgement::Passed(text)) => p.verdict { (text) },
+                Some(Judgement::Failed(text)) => p.verdict.bad { (text) },
+                None => {},
+            }
+        }
     }
-    html += r#"<div class="figures">"#;
-    for Figure { value, label, is_bad } in figures(run) {
-        let class = if is_bad { "bad" } else { "" };
-        html += &format!(r#"<p><b class="{class}">{}</b> {}</p>"#, escape(&value), escape(&label));
-    }
-    html += "</div>";
-    html += &match &run.judgement {
-        Some(Judgement::Passed(text)) => format!(r#"<p class="verdict">{}</p>"#, escape(text)),
-        Some(Judgement::Failed(text)) => format!(r#"<p class="verdict bad">{}</p>"#, escape(text)),
-        None => String::new(),
-    };
-    html + "</div>"
 }
 
 fn figures(run: &Run<'_>) -> Vec<Figure> {

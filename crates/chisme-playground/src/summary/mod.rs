@@ -6,7 +6,7 @@ pub(crate) mod paper; // the results of a paper beside ours
 mod plot; // draws a line plot
 mod spread; // how many nodes know of each change over time
 pub(crate) mod sweep; // each figure against the swept setting
-mod text; // durations for people, and HTML escapes
+mod text; // durations for people
 mod timeline; // faults and their effects over one time axis
 mod verdict; // which limits a run has met
 
@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use chisme_sim::outcome::Figures;
 use chisme_sim::scenario::Scenario;
+use maud::{Html, html};
 
-pub(crate) use self::text::escape;
 pub(crate) use self::verdict::Judgement;
 use crate::history::{Fault, Part};
 
@@ -27,7 +27,7 @@ pub(crate) struct Summary<'a> {
     /// Says what was simulated, and which of the runs are shown.
     pub(crate) context: String,
     /// HTML about all runs, which precedes the runs that are shown. May be empty.
-    pub(crate) overview: String,
+    pub(crate) overview: Html,
     pub(crate) runs: Vec<Run<'a>>,
     /// The paragraph below the timeline.
     pub(crate) footnote: String,
@@ -48,20 +48,22 @@ pub(crate) struct Run<'a> {
 }
 
 impl Summary<'_> {
-    pub(crate) fn to_html(&self) -> String {
-        let cards: String = self.runs.iter().map(figures::card).collect();
-        format!(
-            r#"<section id="results"><h2>{}</h2><p>{} <span class="notes">{}</span></p>{}<div id="cards">{cards}</div>{}{}<p class="notes">{}</p>
-<details><summary>Details, and how to repeat this run</summary><pre tabindex="0">{}</pre></details></section>"#,
-            escape(self.title),
-            escape(self.lead),
-            escape(&self.context),
-            self.overview,
-            timeline::draw(&self.runs),
-            self.runs.first().map(spread::draw).unwrap_or_default(),
-            escape(&self.footnote),
-            escape(&self.details),
-        )
+    pub(crate) fn to_html(&self) -> Html {
+        html! {
+            section #results {
+                h2 { (self.title) }
+                p { (self.lead) " " span.notes { (self.context) } }
+                (self.overview)
+                div #cards { @for run in &self.runs { (figures::card(run)) } }
+                (timeline::draw(&self.runs))
+                @if let Some(run) = self.runs.first() { (spread::draw(run)) }
+                p.notes { (self.footnote) }
+                details {
+                    summary { "Details, and how to repeat this run" }
+                    pre tabindex="0" { (self.details) }
+                }
+            }
+        }
     }
 }
 

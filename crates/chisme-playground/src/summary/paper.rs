@@ -1,20 +1,19 @@
 //! Shows the results of a paper beside those of the scenario that repeats it.
 
 use chisme_sim::report::Comparison;
+use maud::{Html, html};
 
-use super::text::escape;
-
-pub(crate) fn compare(comparisons: &[Comparison<'_>]) -> String {
-    let mut html = String::new();
-    for Comparison { what, theirs, ours, note, .. } in comparisons {
-        let ours: Vec<String> = ours.iter().map(|figure| escape(figure)).collect();
-        html += &format!(
-            r#"<h3>{}</h3><dl class="paper"><dt>Paper</dt><dd>{}</dd><dt>chisme</dt><dd>{}</dd></dl><p class="notes">{}</p>"#,
-            escape(what),
-            escape(theirs),
-            ours.join("<br>"),
-            escape(note),
-        );
+pub(crate) fn compare(comparisons: &[Comparison<'_>]) -> Html {
+    html! {
+        @for Comparison { what, theirs, ours, note, .. } in comparisons {
+            h3 { (what) }
+            dl.paper {
+                dt { "Paper" }
+                dd { (theirs) }
+                dt { "chisme" }
+                dd { @for (index, figure) in ours.iter().enumerate() { @if index > 0 { br; } (figure) } }
+            }
+            p.notes { (note) }
+        }
     }
-    html
 }

@@ -3,9 +3,7 @@
 //! The lines are an SVG that stretches with the page. The labels are HTML elements with positions
 //! in percent, so their text stays legible at any width.
 
-use std::fmt::Write as _;
-
-use super::text::escape;
+use maud::{Html, html};
 
 /// The number of colours in `play.css`.
 pub(super) const COLOURS: usize = 6;
@@ -76,42 +74,42 @@ impl Scale {
 }
 
 impl Plot {
-    pub(super) fn to_html(&self) -> String {
-        let mut shapes = String::new();
-        let mut labels = String::new();
-        for (y, text) in &self.y_ticks {
-            _ = write!(shapes, r#"<path class="grid" d="M{}H100"/>"#, point(0.0, *y));
-            labels += &label("y", 0.0, *y, text);
-        }
-        for (x, text) in &self.x_ticks {
-            labels += &label("x", *x, 0.0, text);
-        }
-        for mark in &self.marks {
-            match mark {
-                Mark::Line { colour, points } => {
-                    let points: Vec<String> = points.iter().map(|&(x, y)| point(x, y)).collect();
-                    _ = write!(
-                        shapes,
-                        r#"<polyline class="c{colour}" points="{}"/>"#,
-                        points.join(" ")
-                    );
+    pub(super) fn to_html(&self) -> Html {
+        html! {
+            figure {
+                figcaption { b { (self.title) } " " (self.note) }
+                div.plot {
+                    svg viewBox="0 0 100 100" preserveAspectRatio="none" {
+                        @for (y, _) in &self.y_ticks { path.grid d={ "M" (point(0.0, *y)) "H100" } {} }
+                        @for mark in &self.marks { (mark.shape()) }
+                    }
+                    @for (y, text) in &self.y_ticks { (label("y", 0.0, *y, text)) }
+                    @for (x, text) in &self.x_ticks { (label("x", *x, 0.0, text)) }
+                    @for mark in &self.marks {
+                        @if let Mark::Label { x, y, text } = mark { (label("value", *x, *y, text)) }
+                    }
                 }
-                Mark::Range { colour, x, low, middle, high, title } => {
-                    let [low, middle, high] = [low, middle, high].map(|y| point(*x, *y));
-                    _ = write!(
-                        shapes,
-                        r#"<g class="c{colour}"><title>{}</title><path class="range" d="M{low}L{high}"/><path class="dot" d="M{middle}h0"/></g>"#,
-                        escape(title)
-                    );
-                }
-                Mark::Label { x, y, text } => labels += &label("value", *x, *y, text),
             }
         }
-        format!(
-            r#"<figure><figcaption><b>{}</b> {}</figcaption><div class="plot"><svg viewBox="0 0 100 100" preserveAspectRatio="none">{shapes}</svg>{labels}</div></figure>"#,
-            escape(&self.title),
-            escape(&self.note),
-        )
+    }
+}
+
+impl Mark {
+    fn shape(&self) -> Html {
+        match self {
+            Self::Line { colour, points } => {
+                let points: Vec<String> = points.iter().map(|&(x, y)| point(x, y)).collect();
+                html! { polyline class={ "c" (colour) } points=(points.join(" ")) {} }
+            }
+            Self::Range { colour, x, low, middle, high, title } => html! {
+                g class={ "c" (colour) } {
+                    title { (title) }
+                    path.range d={ "M" (point(*x, *low)) "L" (point(*x, *high)) } {}
+                    path.dot d={ "M" (point(*x, *middle)) "h0" } {}
+                }
+            },
+            Self::Label { .. } => Html::default(),
+        }
     }
 }
 
@@ -119,9 +117,9 @@ fn point(x: f64, y: f64) -> String {
     format!("{:.2},{:.2}", x * 100.0, 100.0 - y * 100.0)
 }
 
-fn label(class: &str, x: f64, y: f64, text: &str) -> String {
+fn label(class: &str, x: f64, y: f64, text: &str) -> Html {
     let place = format!("left:{:.2}%;bottom:{:.2}%", x * 100.0, y * 100.0);
-    format!(r#"<span class="{class}" style="{place}">{}</span>"#, escape(text))
+    html! { span class=(class) style=(place) { (text) } }
 }
 
 #[cfg(test)]

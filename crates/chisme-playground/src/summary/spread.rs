@@ -2,6 +2,8 @@
 
 use std::mem::discriminant;
 
+use maud::{Html, html};
+
 use super::Run;
 use super::plot::{Mark, Plot, Scale};
 use super::text::duration;
@@ -22,7 +24,7 @@ struct Group<'a> {
 }
 
 /// Returns a plot for each cause, such as a partition, with a line for each member that it changes.
-pub(super) fn draw(run: &Run<'_>) -> String {
+pub(super) fn draw(run: &Run<'_>) -> Html {
     let mut groups: Vec<Group<'_>> = Vec::new();
     for spread in &run.part.news.spreads {
         let since = cause_of(spread, run.faults);
@@ -32,16 +34,14 @@ pub(super) fn draw(run: &Run<'_>) -> String {
         }
     }
     if groups.is_empty() {
-        return String::new();
+        return Html::default();
     }
     groups.sort_by(|one, other| one.since.total_cmp(&other.since));
-    let mut html = "<h3>How many nodes know of each change</h3>".to_owned();
-    if groups.len() > MAX_PLOTS {
-        html += &format!(r#"<p class="notes">The first {MAX_PLOTS} of {}.</p>"#, groups.len());
+    html! {
+        h3 { "How many nodes know of each change" }
+        @if groups.len() > MAX_PLOTS { p.notes { "The first " (MAX_PLOTS) " of " (groups.len()) "." } }
+        div.plots #spread { @for group in groups.iter().take(MAX_PLOTS) { (group.plot().to_html()) } }
     }
-    html += r#"<div class="plots" id="spread">"#;
-    html.extend(groups.iter().take(MAX_PLOTS).map(|group| group.plot().to_html()));
-    html + "</div>"
 }
 
 /// Returns the time of the latest event that can have caused a change.

@@ -3,10 +3,11 @@
 use chisme_sim::scenario::{PaperFigure, Scenario};
 use chisme_sim::sentences::{describe_point, percent, traffic, value_of_setting};
 use chisme_sim::{Point, Results, Summary};
+use maud::{Html, html};
 use toml::Value;
 
 use super::plot::{COLOURS, Mark, Plot, Scale};
-use super::text::{duration, escape};
+use super::text::duration;
 
 /// The most labels that fit side by side on a phone.
 const MAX_LABELS: usize = 6;
@@ -55,37 +56,37 @@ struct Series {
 
 /// Returns the plots of a scenario with a grid. The setting with the most values is on the x axis,
 /// and each combination of the others has a line.
-pub(crate) fn draw(scenario: &Scenario, results: &[Results]) -> String {
+pub(crate) fn draw(scenario: &Scenario, results: &[Results]) -> Html {
     let longest = scenario.grid.iter().rev().max_by_key(|(_, values)| values.len());
-    let Some((key, values)) = longest else { return String::new() };
+    let Some((key, values)) = longest else { return Html::default() };
     let mut all = series(key, values, results);
     let combinations = all.len();
     all.truncate(COLOURS);
 
-    let setting = key.trim_start_matches("config.");
-    let mut html = format!(
-        r#"<h3>By {}</h3><p class="notes">Lower is better. A dot is the median run, and its bar reaches from the best run to the worst."#,
-        escape(setting)
-    );
-    if combinations > all.len() {
-        html += &format!(" {COLOURS} of {combinations} lines are shown; the details have all.");
-    }
     let mut labels: Vec<String> = values.iter().map(value_of_setting).collect();
+    let mut explanations = Vec::new();
     if labels.iter().any(|label| label.chars().count() > MAX_LABEL_LENGTH) {
         for (number, label) in (1..).zip(&mut labels) {
-            html += &format!("<br>#{number}: {}", escape(label));
+            explanations.push(format!("#{number}: {label}"));
             *label = format!("#{number}");
         }
     }
-    html += "</p>";
-    if all.len() > 1 {
-        html += &legend(&all);
+    html! {
+        h3 { "By " (key.trim_start_matches("config.")) }
+        p.notes {
+            "Lower is better. A dot is the median run, and its bar reaches from the best run to the worst."
+            @if combinations > all.len() {
+                " " (COLOURS) " of " (combinations) " lines are shown; the details have all."
+            }
+            @for explanation in explanations { br; (explanation) }
+        }
+        @if all.len() > 1 { (legend(&all)) }
+        div.plots #sweep {
+            @for figure in figures(scenario) {
+                @if let Some(plot) = plot(&figure, &labels, &all) { (plot.to_html()) }
+            }
+        }
     }
-    html += r#"<div class="plots" id="sweep">"#;
-    for figure in figures(scenario) {
-        html.extend(plot(&figure, &labels, &all).as_ref().map(Plot::to_html));
-    }
-    html + "</div>"
 }
 
 fn series(key: &str, values: &[Value], results: &[Results]) -> Vec<Series> {
@@ -103,13 +104,14 @@ fn series(key: &str, values: &[Value], results: &[Results]) -> Vec<Series> {
     all
 }
 
-fn legend(all: &[Series]) -> String {
-    let mut html = r#"<p class="lines">"#.to_owned();
-    for (colour, series) in all.iter().enumerate() {
-        let name = escape(&describe_point(&series.others));
-        html += &format!(r#"<span><i class="c{colour}"></i>{name}</span>"#);
+fn legend(all: &[Series]) -> Html {
+    html! {
+        p.lines {
+            @for (colour, series) in all.iter().enumerate() {
+                span { i class={ "c" (colour) } {} (describe_point(&series.others)) }
+            }
+        }
     }
-    html + "</p>"
 }
 
 /// Returns the figures to plot. Those of a paper come first, and then those that an application

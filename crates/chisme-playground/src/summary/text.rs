@@ -1,10 +1,5 @@
 //! Formats text for a report.
 
-/// Escapes text for use in an HTML element or a quoted attribute.
-pub(crate) fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;")
-}
-
 /// Formats seconds with the precision that a reader needs: `640 ms`, `4.2 s` or `17 min 9 s`.
 pub(super) fn duration(seconds: f64) -> String {
     let whole = seconds.round() as u64;

@@ -5,9 +5,10 @@
 use std::collections::BTreeSet;
 
 use chisme_sim::outcome::ImpactKind;
+use maud::{Html, html};
 
 use super::Run;
-use super::text::{duration, escape};
+use super::text::duration;
 use crate::history::{Fault, Impact, micros};
 
 /// The number of faults with a labelled lane of their own. The others share one lane.
@@ -29,54 +30,51 @@ struct Axis {
     step: i64,
 }
 
-pub(super) fn draw(runs: &[Run<'_>]) -> String {
+pub(super) fn draw(runs: &[Run<'_>]) -> Html {
     let axis = Axis::new(runs.iter().map(|run| micros(run.length)).max().unwrap_or(0));
-    let faults: Vec<String> = runs.iter().map(|run| fault_lanes(run.faults, &axis)).collect();
-    let are_faults_shared = faults.iter().all(|lanes| *lanes == faults[0]);
-    let mut html = format!(r#"<div id="timeline" style="--step:{}">"#, axis.percent(axis.step));
-    html += &axis.ticks();
-    if are_faults_shared {
-        html += &faults[0];
-    }
-    for (run, faults) in runs.iter().zip(&faults) {
-        if runs.len() > 1 {
-            html += &format!("<h3>{}</h3>", escape(&run.setting));
+    let faults: Vec<Html> = runs.iter().map(|run| fault_lanes(run.faults, &axis)).collect();
+    let texts: Vec<String> = faults.iter().cloned().map(Html::into_string).collect();
+    let are_faults_shared = texts.iter().all(|lanes| *lanes == texts[0]);
+    html! {
+        div #timeline style={ "--step:" (axis.percent(axis.step)) } {
+            (axis.ticks())
+            @if are_faults_shared { (faults[0]) }
+            @for (run, faults) in runs.iter().zip(&faults) {
+                @if runs.len() > 1 { h3 { (run.setting) } }
+                @if !are_faults_shared { (faults) }
+                (down_lane(run, &axis))
+                (impact_lanes(run, &axis))
+            }
         }
-        if !are_faults_shared {
-            html += faults;
-        }
-        html += &down_lane(run, &axis);
-        html += &impact_lanes(run, &axis);
     }
-    html + "</div>"
 }
 
-fn fault_lanes(faults: &[Fault], axis: &Axis) -> String {
+fn fault_lanes(faults: &[Fault], axis: &Axis) -> Html {
     if faults.is_empty() {
-        return lane("Faults", "", "<small>none</small>");
+        return lane("Faults", "", html! { small { "none" } });
     }
-    let mut html = String::new();
     let (labelled, others) = faults.split_at(faults.len().min(MAX_FAULT_LANES));
-    for fault in labelled {
-        let indent = axis.percent(fault.from);
-        let text = escape(&describe(fault));
-        let label = format!(r#"<p><span style="width:{indent}"></span>{text}</p>"#);
-        let name = if html.is_empty() { "Faults" } else { "" };
-        html += &lane(name, "labelled", &(label + &fault_bar(fault, axis)));
+    let mut names: Vec<String> = others.iter().take(MAX_LISTED_FAULTS).map(describe).collect();
+    if others.len() > names.len() {
+        names.push("…".to_owned());
     }
-    if !others.is_empty() {
-        let bars: String = others.iter().map(|fault| fault_bar(fault, axis)).collect();
-        let mut names: Vec<String> = others.iter().take(MAX_LISTED_FAULTS).map(describe).collect();
-        if others.len() > names.len() {
-            names.push("…".to_owned());
+    html! {
+        @for (index, fault) in labelled.iter().enumerate() {
+            (lane(if index == 0 { "Faults" } else { "" }, "labelled", html! {
+                p { span style={ "width:" (axis.percent(fault.from)) } {} (describe(fault)) }
+                (fault_bar(fault, axis))
+            }))
         }
-        let label = format!("<p>{}</p>", escape(&names.join("; ")));
-        html += &lane(&format!("{} more", others.len()), "labelled", &(label + &bars));
+        @if !others.is_empty() {
+            (lane(&format!("{} more", others.len()), "labelled", html! {
+                p { (names.join("; ")) }
+                @for fault in others { (fault_bar(fault, axis)) }
+            }))
+        }
     }
-    html
 }
 
-fn fault_bar(fault: &Fault, axis: &Axis) -> String {
+fn fault_bar(fault: &Fault, axis: &Axis) -> Html {
     axis.bar("fault", fault.from, fault.to.unwrap_or(axis.length), "", &describe(fault))
 }
 
@@ -89,20 +87,20 @@ fn describe(fault: &Fault) -> String {
     }
 }
 
-fn down_lane(run: &Run<'_>, axis: &Axis) -> String {
-    let mut marks = String::new();
+fn down_lane(run: &Run<'_>, axis: &Axis) -> Html {
     let mut positions = BTreeSet::new();
-    for &at in &run.part.downs {
-        if positions.insert(at * RESOLUTION / axis.length) {
-            marks += &axis.bar("downs", at, at, "", &format!("Down at {}", time(at)));
-        }
-    }
-    lane("Downs", "", if marks.is_empty() { "<small>none</small>" } else { &marks })
+    let mut downs = run.part.downs.clone();
+    downs.retain(|at| positions.insert(at * RESOLUTION / axis.length));
+    let marks = html! {
+        @if downs.is_empty() { small { "none" } }
+        @for at in downs { (axis.bar("downs", at, at, "", &format!("Down at {}", time(at)))) }
+    };
+    lane("Downs", "", marks)
 }
 
 /// Draws when the job and the service worked, if the scenario has them, and a broken invariant.
-fn impact_lanes(run: &Run<'_>, axis: &Axis) -> String {
-    let Some(&(end, counts)) = run.part.counts.last() else { return String::new() };
+fn impact_lanes(run: &Run<'_>, axis: &Axis) -> Html {
+    let Some(&(end, counts)) = run.part.counts.last() else { return Html::default() };
     let mut leaders = Vec::new();
     let mut answers = vec![(0, ImpactKind::GoodAnswers)];
     for &Impact { at, kind, .. } in &run.part.impacts {
@@ -111,21 +109,17 @@ fn impact_lanes(run: &Run<'_>, axis: &Axis) -> String {
             ImpactKind::BadAnswers | ImpactKind::GoodAnswers => answers.push((at, kind)),
         }
     }
-    let mut html = String::new();
-    if counts.job.is_some() {
-        html += &lane("Leader", "", &impact_bars(&leaders, end, axis));
+    html! {
+        @if counts.job.is_some() { (lane("Leader", "", impact_bars(&leaders, end, axis))) }
+        @if counts.answers.is_some() { (lane("Answers", "", impact_bars(&answers, end, axis))) }
+        @if let Some(cause) = &run.part.ended {
+            (lane("Failure", "", axis.bar("failure", end, end, "", cause)))
+        }
     }
-    if counts.answers.is_some() {
-        html += &lane("Answers", "", &impact_bars(&answers, end, axis));
-    }
-    if let Some(cause) = &run.part.ended {
-        html += &lane("Failure", "", &axis.bar("failure", end, end, "", cause));
-    }
-    html
 }
 
-fn impact_bars(changes: &[(i64, ImpactKind)], end: i64, axis: &Axis) -> String {
-    let mut bars = String::new();
+fn impact_bars(changes: &[(i64, ImpactKind)], end: i64, axis: &Axis) -> Html {
+    let mut bars = Vec::new();
     for (index, &(from, kind)) in changes.iter().enumerate() {
         let to = changes.get(index + 1).map_or(end, |(next, _)| *next);
         let (class, text) = match kind {
@@ -136,14 +130,14 @@ fn impact_bars(changes: &[(i64, ImpactKind)], end: i64, axis: &Axis) -> String {
         };
         let title = format!("{text}, from {} for {}", time(from), time(to - from));
         if to > from {
-            bars += &axis.bar(class, from, to, &text, &title);
+            bars.push(axis.bar(class, from, to, &text, &title));
         }
     }
-    bars
+    html! { @for bar in bars { (bar) } }
 }
 
-fn lane(name: &str, class: &str, content: &str) -> String {
-    format!(r#"<span>{name}</span><div class="lane {class}">{content}</div>"#)
+fn lane(name: &str, class: &str, content: Html) -> Html {
+    html! { span { (name) } div.lane.(class) { (content) } }
 }
 
 fn time(micros: i64) -> String {
@@ -164,23 +158,22 @@ impl Axis {
     }
 
     /// Returns a bar that shows `text` if it is wide enough, and `title` as its tooltip.
-    fn bar(&self, class: &str, from: i64, to: i64, text: &str, title: &str) -> String {
-        let left = self.percent(from);
+    fn bar(&self, class: &str, from: i64, to: i64, text: &str, title: &str) -> Html {
         let width = self.percent(to.min(self.length) - from);
-        let title = escape(title);
-        format!(
-            r#"<i class="{class}" style="left:{left};width:{width}" title="{title}"><b>{text}</b></i>"#
-        )
+        let place = format!("left:{};width:{width}", self.percent(from));
+        html! { i class=(class) style=(place) title=(title) { b { (text) } } }
     }
 
-    fn ticks(&self) -> String {
-        let mut ticks = String::new();
+    fn ticks(&self) -> Html {
         // A label at the very end would stick out of a narrow page.
         let last = self.length / 100 * 96;
-        for count in 0..=last / self.step {
-            let at = count * self.step;
-            ticks += &format!(r#"<time style="left:{}">{}</time>"#, self.percent(at), time(at));
+        html! {
+            span {}
+            div.axis {
+                @for at in (0..=last / self.step).map(|count| count * self.step) {
+                    time style={ "left:" (self.percent(at)) } { (time(at)) }
+                }
+            }
         }
-        format!(r#"<span></span><div class="axis">{ticks}</div>"#)
     }
 }
