@@ -27,6 +27,7 @@ mod queries;
 #[cfg(feature = "dns")]
 mod query_limit;
 pub(crate) mod resolver;
+pub(crate) mod source_set;
 pub(crate) mod sources;
 pub(crate) mod syntax;
 
@@ -36,7 +37,8 @@ pub use chisme_proto::Contact;
 pub(crate) use isolated::Isolated;
 pub(crate) use lookup::ResolverSettings;
 pub(crate) use resolver::Resolver;
-pub(crate) use sources::{FileSeeds, SeedOutcome, SeedStatus, Seeds, dns_sources};
+pub(crate) use source_set::{SeedOutcome, SeedStatus, Seeds};
+pub(crate) use sources::{FileSeeds, dns_sources};
 pub use sources::{SeedFuture, SeedSource};
 pub(crate) use syntax::{ParseSeedError, Seed};
 
