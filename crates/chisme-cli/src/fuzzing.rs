@@ -12,19 +12,20 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
-use crate::agent::checks::tcp::Dialer;
-use crate::agent::desired::saved::Loaded;
-use crate::agent::desired::state::DesiredState;
-use crate::agent::registry::files::StateFiles;
-use crate::agent::registry::handle::Registry;
-use crate::agent::reload::handle::ReloadHandle;
+use crate::agent::reload::ReloadHandle;
 use crate::agent::{AgentState, Setup};
+use crate::consul::api::API;
 pub use crate::dns::fuzzing::NameServer;
 use crate::http::access::Access;
 use crate::http::router::{self, router};
 use crate::http::server::{MAX_CONNECTIONS, serve_connection};
 use crate::listener::clients::Clients;
 use crate::listener::source::Source;
+use crate::services::checks::tcp::Dialer;
+use crate::services::desired::saved::Loaded;
+use crate::services::desired::state::DesiredState;
+use crate::services::registry::files::StateFiles;
+use crate::services::registry::handle::Registry;
 
 /// The OpenAPI description of the HTTP API.
 pub const OPENAPI: &str = router::OPENAPI;
@@ -38,7 +39,7 @@ const NO_NAME_SERVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOS
 
 /// Returns every route's path, with parameters in braces.
 pub fn paths() -> Vec<String> {
-    [router::paths(), router::consul_paths()].concat()
+    [router::routes(), (API.routes)()].map(router::paths).concat()
 }
 
 /// The listener that a request arrives on.
@@ -176,7 +177,7 @@ pub(crate) fn agent_state(cluster: Cluster, dir: &Path) -> Arc<AgentState> {
 
 fn routers(state: &Arc<AgentState>) -> (axum::Router, axum::Router) {
     let network = Access::Network { may_write: true, is_local: true };
-    (router(Arc::clone(state), Access::Full), router(Arc::clone(state), network))
+    (router(Arc::clone(state), Access::Full, API), router(Arc::clone(state), network, API))
 }
 
 async fn exchange(mut stream: DuplexStream, request: &[u8], limit: Duration) -> Option<u16> {

@@ -19,23 +19,29 @@ mod runtime_dir; // the directory with the control sockets
 // Layer 4: configuration.
 mod config; // flags, configuration file, settings, cookie, node name
 
-// Layer 5: agent state on top of a running node.
-mod agent; // shared state, service registry, health checks, event log, reload
+// Layer 5: what this node offers.
+mod services; // the desired state, its registry, and health checks
 
-// Layer 6: DNS answers from the agent's catalog.
+// Layer 6: agent state on top of a running node.
+mod agent; // shared state, catalog, cookies, seeds, status, event log
+
+// Layer 7: DNS answers from the agent's catalog.
 mod dns; // the DNS server
 
-// Layer 7: the two ends of the HTTP API.
+// Layer 8: the two ends of the HTTP API.
 mod client; // the connection to an agent, and the client commands
-mod http; // server, router, handlers, the Consul and Prometheus endpoints
+mod http; // server, router, handlers
 
-// Layer 8: the commands that assemble the parts.
+// Layer 9: compatibility with another system, of which the lower layers know nothing.
+mod consul; // translates Consul's HTTP API and files to and from our own types
+
+// Layer 10: the commands that assemble the parts.
 mod demo; // `chisme demo`
 #[doc(hidden)]
 pub mod fuzzing; // an agent in this process, for the fuzz targets
-mod lifecycle; // `chisme agent`: start-up, control socket, shutdown
+mod lifecycle; // `chisme agent`: start-up, control socket, reload, shutdown
 
-// Layer 9: the entry point.
+// Layer 11: the entry point.
 mod dispatch; // runs the subcommand given on the command line
 
 pub use self::dispatch::main;

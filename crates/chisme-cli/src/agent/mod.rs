@@ -2,15 +2,9 @@
 
 pub(crate) mod candidacies; // leader election for client programs
 pub(crate) mod catalog; // the cluster's services, as DNS and the API serve them
-pub(crate) mod checks; // runs health checks
-pub(crate) mod clock; // timeouts that exclude freezes
-pub(crate) mod consul; // Consul's definitions of services and checks
 pub(crate) mod cookies; // key rotation through cookie files
-pub(crate) mod desired; // this node's tags, services and health checks, without I/O
-pub(crate) mod registry; // owns that state, and publishes and saves it
-pub(crate) mod reload; // applies a changed configuration
+pub(crate) mod reload; // how the API asks for a reload
 pub(crate) mod seeds; // seeds from files and commands, and the peers of the last process
-mod shell; // runs the commands of checks and seeds
 pub(crate) mod status; // the report, problems, notices and metrics
 pub(crate) mod streams; // the logs of events and messages that clients follow
 pub(crate) mod token_file; // the tokens that allow writes
@@ -27,9 +21,7 @@ use self::catalog::answers::Answers;
 use self::catalog::versions::Versions;
 use self::cookies::laggards::Laggards;
 use self::cookies::origins::Origins;
-use self::desired::state::Departure;
-use self::registry::handle::Registry;
-use self::reload::handle::ReloadHandle;
+use self::reload::ReloadHandle;
 use self::seeds::saved_peers::SavedPeers;
 use self::status::notices::Notices;
 use self::status::refusals::Refusals;
@@ -37,6 +29,8 @@ use self::streams::event_log::EventLog;
 use self::streams::message_log::MessageLog;
 use self::token_file::TokenFile;
 use crate::config::cookie::save::CookieFile;
+use crate::services::desired::state::Departure;
+use crate::services::registry::handle::Registry;
 
 /// State shared between the components of a running agent.
 pub(crate) struct AgentState {

@@ -1,5 +1,5 @@
-//! Health check definitions, as given in flags, the configuration file and the API. `agent/checks`
-//! runs them.
+//! Health check definitions, as given in flags, the configuration file and the API.
+//! `services/checks` runs them.
 
 use std::fmt;
 use std::num::NonZeroU16;

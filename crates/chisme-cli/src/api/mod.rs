@@ -3,7 +3,6 @@
 //!
 //! The field names are stable. `http` serves these types, and `client` sends them.
 
-pub(crate) mod consul_fields;
 pub(crate) mod cookie_text;
 pub(crate) mod events;
 pub(crate) mod formats;

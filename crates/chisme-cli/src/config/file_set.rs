@@ -1,5 +1,5 @@
-//! Reads `--config`, which names one file or a directory of them: TOML files, and Consul's JSON
-//! files with services and checks.
+//! Reads `--config`, which names one file or a directory of them: TOML files, and JSON files
+//! with services and checks, which a higher layer interprets.
 //!
 //! No file overrides another: tags and services add up, and anything that two files set is an
 //! error.
@@ -10,9 +10,7 @@ use std::{fs, io};
 
 use chisme_terminal::{UsageError, io_message};
 
-use super::consul_file::ConsulFile;
-use super::file::ConfigFile;
-use crate::api::health_check::CheckTarget;
+use super::file::{ConfigFile, read_text};
 use crate::process::home_dir::tilde;
 
 /// The maximum number of files in a configuration directory.
@@ -33,7 +31,24 @@ pub(crate) struct FileSet {
     /// The value of `--config`.
     pub(crate) path: PathBuf,
     pub(super) files: Vec<ConfigFile>,
-    pub(crate) consul_files: Vec<ConsulFile>,
+    pub(crate) json_files: Vec<JsonFile>,
+}
+
+/// A JSON file with services and checks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct JsonFile {
+    pub(crate) path: PathBuf,
+    pub(crate) text: String,
+    /// Whether the file has no text, as after a write that has failed. `text` is then what it had
+    /// before, if anything.
+    pub(crate) is_blank: bool,
+}
+
+impl JsonFile {
+    fn read(path: PathBuf) -> Result<Self, UsageError> {
+        let (text, _) = read_text(&path)?;
+        Ok(Self { path, is_blank: text.trim().is_empty(), text })
+    }
 }
 
 impl FileSet {
@@ -43,10 +58,10 @@ impl FileSet {
             UsageError::new(format!("config directory {}: {}", path.display(), io_message(&error)))
         })?;
         let mut files = Vec::new();
-        let mut consul_files = Vec::new();
+        let mut json_files = Vec::new();
         for path in paths {
             match path.extension().and_then(|extension| extension.to_str()) {
-                Some("json") => consul_files.push(ConsulFile::read(&path)?),
+                Some("json") => json_files.push(JsonFile::read(path)?),
                 // Skipping the file would silently drop its services and checks.
                 Some("hcl") => {
                     return Err(UsageError::new(format!(
@@ -58,7 +73,7 @@ impl FileSet {
             }
         }
         check_no_overlap(&files)?;
-        Ok(Self { path: path.to_owned(), files, consul_files })
+        Ok(Self { path: path.to_owned(), files, json_files })
     }
 
     /// Returns the file that has the setting `key`.
@@ -72,9 +87,9 @@ impl FileSet {
 
     /// Lets each file that has become blank keep the definitions that it had `before`.
     pub(crate) fn keep_definitions_of(&mut self, before: &Self) {
-        for file in self.consul_files.iter_mut().filter(|file| file.is_blank) {
-            if let Some(old) = before.consul_files.iter().find(|old| old.path == file.path) {
-                *file = ConsulFile { is_blank: true, ..old.clone() };
+        for file in self.json_files.iter_mut().filter(|file| file.is_blank) {
+            if let Some(old) = before.json_files.iter().find(|old| old.path == file.path) {
+                *file = JsonFile { is_blank: true, ..old.clone() };
             }
         }
     }
@@ -82,7 +97,7 @@ impl FileSet {
     /// Describes each blank JSON file.
     pub(crate) fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        for file in self.consul_files.iter().filter(|file| file.is_blank) {
+        for file in self.json_files.iter().filter(|file| file.is_blank) {
             problems.push(format!(
                 "the config file {} is empty, so it is not applied: restore or remove it, and run `chisme reload`",
                 tilde(&file.path)
@@ -91,16 +106,10 @@ impl FileSet {
         problems
     }
 
-    /// Returns whether any file has a script check or a seed command.
-    pub(super) fn has_scripts(&self) -> bool {
+    /// Returns whether any file has a seed command.
+    pub(super) fn has_seed_command(&self) -> bool {
         let seeds = self.files.iter().filter_map(|file| file.settings.get("connect"));
-        if seeds.flatten().any(|seed| seed.contains("exec:")) {
-            return true;
-        }
-        let services = self.files.iter().flat_map(|file| &file.services);
-        let mut checks = services.flat_map(|(_, service)| &service.checks);
-        checks.any(|check| matches!(check.target, CheckTarget::Command(_)))
-            || self.consul_files.iter().any(ConsulFile::has_scripts)
+        seeds.flatten().any(|seed| seed.contains("exec:"))
     }
 
     /// Describes a required key or final newline that was present `before`, but is missing now.

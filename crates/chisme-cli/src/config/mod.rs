@@ -1,14 +1,13 @@
 //! Configuration: the command line, the configuration file and the cookie.
 //!
 //! `flags` defines each setting once, `file` and `file_set` read the same settings from TOML, and
-//! `settings` merges and validates them. `consul_file` reads Consul's files with services.
+//! `settings` merges and validates them.
 
 pub(crate) mod advertised;
-pub(crate) mod consul_file;
 pub(crate) mod cookie;
 pub(crate) mod dns_domain;
 mod file;
-mod file_set;
+pub(crate) mod file_set;
 pub(crate) mod flags;
 pub(crate) mod host_address;
 pub(crate) mod seed_setting;

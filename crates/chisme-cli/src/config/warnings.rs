@@ -20,7 +20,7 @@ const OTHER_VARIABLES: [&str; 8] =
 const STICKY: u32 = 0o1000;
 
 /// Returns a warning for each setting that is ignored or misplaced.
-pub(crate) fn warnings(settings: &Settings) -> Vec<String> {
+pub(crate) fn warnings(settings: &Settings, has_script_checks: bool) -> Vec<String> {
     let mut warnings = settings.sources.config.problems();
     for file in &settings.sources.config.files {
         warnings.extend(misplaced(file, settings));
@@ -29,7 +29,9 @@ pub(crate) fn warnings(settings: &Settings) -> Vec<String> {
     warnings.extend(without_effect(settings));
     warnings.extend(unknown_variables());
     warnings.extend(about_tags(settings));
-    warnings.extend(writable_scripts(&settings.sources.config));
+    if has_script_checks || settings.sources.config.has_seed_command() {
+        warnings.extend(writable_scripts(&settings.sources.config));
+    }
     // With a port, a foreign address is deliberate.
     for addr in settings.advertise.iter().filter(|addr| addr.port() == 0 && !is_local(addr.ip())) {
         warnings.push(format!(
@@ -109,9 +111,6 @@ fn without_effect(settings: &Settings) -> Vec<String> {
 /// commands that the agent runs.
 fn writable_scripts(config: &FileSet) -> Vec<String> {
     let mut warnings = Vec::new();
-    if !config.has_scripts() {
-        return warnings;
-    }
     let mut paths = file_set::list(&config.path).unwrap_or_default();
     if config.path.is_dir() {
         paths.push(config.path.clone());

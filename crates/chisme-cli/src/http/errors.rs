@@ -9,10 +9,10 @@ use chisme_proto::RecordError;
 use serde::Serialize;
 
 use crate::agent::catalog::Unavailable;
-use crate::agent::desired::change::Refusal;
-use crate::agent::registry::handle::RegistryError;
 use crate::api::status::Problem;
 use crate::process::panics::Panicked;
+use crate::services::desired::change::Refusal;
+use crate::services::registry::handle::RegistryError;
 
 /// Builds a JSON error response. The error is also attached as a response extension so that
 /// `refusal_log` can read it.

@@ -8,6 +8,7 @@ use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
+use axum::routing::MethodRouter;
 use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
 
@@ -17,17 +18,29 @@ use crate::agent::AgentState;
 
 /// The state that all handlers of a listener share.
 #[derive(Clone)]
-pub(super) struct HandlerState {
-    pub(super) agent: Arc<AgentState>,
+pub(crate) struct HandlerState {
+    pub(crate) agent: Arc<AgentState>,
     /// Ensures that only one status report is built at a time, so that concurrent clients cannot
     /// fill the node's request queue.
-    pub(super) reporting: Arc<Mutex<()>>,
-    pub(super) access: Access,
+    pub(crate) reporting: Arc<Mutex<()>>,
+    pub(crate) access: Access,
+    pub(crate) other: OtherApi,
+}
+
+/// Paths with their handlers.
+pub(crate) type Routes = Vec<(&'static str, MethodRouter<HandlerState>)>;
+
+/// The API of another system, which the listeners serve beside the agent's own.
+#[derive(Clone, Copy)]
+pub(crate) struct OtherApi {
+    pub(crate) routes: fn() -> Routes,
+    /// Returns the error message for a path that belongs to that API, but has no route.
+    pub(crate) explain_unsupported: fn(&str) -> Option<String>,
 }
 
 /// A JSON body extractor. Unlike [`Json`], it ignores the content type and reports parse errors in
 /// the API's error format.
-pub(super) struct JsonBody<T>(pub(super) T);
+pub(crate) struct JsonBody<T>(pub(crate) T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for JsonBody<T> {
     type Rejection = Response;
@@ -45,7 +58,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for JsonBody<T> {
 }
 
 /// Refuses filter parameters on a list that has none, which would otherwise look filtered.
-pub(super) struct NoFilter;
+pub(crate) struct NoFilter;
 
 impl<S: Send + Sync> FromRequestParts<S> for NoFilter {
     type Rejection = Response;

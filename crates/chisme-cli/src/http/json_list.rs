@@ -13,8 +13,8 @@ use super::response_memory::ResponseMemory;
 use crate::agent::catalog::answers::Parts;
 
 /// A JSON body that is rendered on demand.
-pub(super) struct LazyJson {
-    pub(super) parts: Parts,
+pub(crate) struct LazyJson {
+    pub(crate) parts: Parts,
     /// The memory that `parts` holds outside of its snapshot, in bytes.
     own_bytes: usize,
 }
@@ -39,7 +39,7 @@ impl LazyJson {
     ///
     /// Keys must not own heap memory outside the snapshot, because the listener's memory limit
     /// would not account for it.
-    pub(super) fn list<K, R>(
+    pub(crate) fn list<K, R>(
         snapshot: &Arc<Snapshot>,
         mut keys: Vec<K>,
         row: impl Fn(&Snapshot, K) -> Option<R> + Send + 'static,
@@ -56,13 +56,13 @@ impl LazyJson {
     }
 
     /// Returns a body with a single part, which is rendered at once.
-    pub(super) fn value(value: &impl Serialize) -> Self {
+    pub(crate) fn value(value: &impl Serialize) -> Self {
         let part = serde_json::to_vec(value).expect("the value is valid JSON");
         Self { own_bytes: part.len(), parts: Box::new(std::iter::once(part)) }
     }
 
     /// Renders the body as the client reads it. `snapshot` is the one that it was built from.
-    pub(super) fn stream(self, cluster: &Cluster, snapshot: &Arc<Snapshot>) -> Response {
+    pub(crate) fn stream(self, cluster: &Cluster, snapshot: &Arc<Snapshot>) -> Response {
         let retained = ResponseMemory::new(cluster, snapshot, self.own_bytes);
         let parts = self.parts.map(Ok::<_, !>);
         let body = Body::from_stream(futures_util::stream::iter(parts));

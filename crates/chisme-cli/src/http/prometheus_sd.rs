@@ -13,8 +13,7 @@ use super::extract::HandlerState;
 use super::json_list::list;
 #[cfg(test)]
 use super::openapi::responses::Unavailable;
-use super::service_entries::by_service;
-use crate::agent::catalog::Listing;
+use crate::agent::catalog::{Listing, by_service};
 
 /// The prefix of every label. Prometheus drops labels that start with `__` after relabeling, so
 /// changing a tag does not start a new time series unless the user has chosen to keep its label.

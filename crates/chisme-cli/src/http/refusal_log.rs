@@ -6,8 +6,7 @@ use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
 
-use super::consul::unsupported;
-use super::extract::HandlerState;
+use super::extract::{HandlerState, OtherApi};
 use super::server::Connection;
 use crate::agent::status::redaction::without_values;
 use crate::agent::status::refusals::Reason;
@@ -23,7 +22,7 @@ pub(super) async fn record_refusal(
     next: Next,
 ) -> Response {
     let method = request.method().clone();
-    let route = route_of(&request);
+    let route = route_of(&request, shared.other);
     let response = next.run(request).await;
     // For unknown paths, only record writes. Browsers routinely read paths such as `/favicon.ico`.
     let is_misdirected = route == UNKNOWN_ROUTE && !method.is_safe();
@@ -61,15 +60,15 @@ fn reason_of(response: &Response) -> Option<Reason> {
 
 /// Returns a request's route pattern. The full path is unsafe to log, because it may contain a
 /// token, as in `/v1/acl/info/TOKEN`.
-fn route_of(request: &Request) -> String {
+fn route_of(request: &Request, other: OtherApi) -> String {
     if let Some(route) = request.extensions().get::<MatchedPath>() {
         return route.as_str().replace("{*", "{");
     }
     let path = request.uri().path();
-    if unsupported::explain(path).is_none() {
+    if (other.explain_unsupported)(path).is_none() {
         return UNKNOWN_ROUTE.to_owned();
     }
-    // Keep only the known Consul prefix, such as `/v1/kv`, which is safe to log.
+    // Keep only the known prefix, such as `/v1/kv`, which is safe to log.
     let segments: Vec<&str> = path.split('/').take(3).collect();
     segments.join("/")
 }

@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 use super::errors::problem;
 use super::server::REQUEST_TIMEOUT;
-use crate::agent::clock::within;
 use crate::listener::clients::Client;
+use crate::services::clock::within;
 
 /// The handler timeout. Long enough for `/v1/connect` to resolve a name and try 16 unresponsive
 /// ports.

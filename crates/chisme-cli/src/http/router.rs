@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use axum::extract::State;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, get, post, put};
+use axum::routing::{get, post, put};
 use axum::{Router, middleware};
 
 use super::access::{Access, authorize};
-use super::consul::{agent, catalog, health, unsupported};
 use super::errors::problem;
-use super::extract::HandlerState;
+use super::extract::{HandlerState, OtherApi, Routes};
 use super::handlers::{events, keys, leaders, members, messages, reload, services, status, tags};
 use super::prometheus_sd;
 use super::refusal_log::record_refusal;
@@ -22,9 +22,9 @@ use crate::agent::AgentState;
 pub(crate) const OPENAPI: &str = include_str!("openapi.json");
 
 /// Builds the router and middleware stack for a listener.
-pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
-    let shared = HandlerState { agent, reporting: Arc::default(), access };
-    handlers()
+pub(crate) fn router(agent: Arc<AgentState>, access: Access, other: OtherApi) -> Router {
+    let shared = HandlerState { agent, reporting: Arc::default(), access, other };
+    handlers(other)
         .fallback(fallback)
         .method_not_allowed_fallback(wrong_method)
         .layer(middleware::from_fn(schedule))
@@ -38,26 +38,21 @@ pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
 }
 
 /// Returns all routes, without any middleware.
-pub(super) fn handlers() -> Router<HandlerState> {
+pub(crate) fn handlers(other: OtherApi) -> Router<HandlerState> {
     // The demo partitions its agents with this route. It is not part of the API.
     let mut router = Router::new().route("/v1/block", post(members::block));
-    for (path, methods) in routes().into_iter().chain(consul_routes()) {
+    for (path, methods) in routes().into_iter().chain((other.routes)()) {
         router = router.route(path, methods);
     }
     router
 }
 
-/// Returns the paths that `openapi.json` documents, in OpenAPI's parameter syntax.
-pub(crate) fn paths() -> Vec<String> {
-    routes().into_iter().map(|(path, _)| path.replace("{*", "{")).collect()
+/// Returns the paths of some routes, in OpenAPI's parameter syntax.
+pub(crate) fn paths(routes: Routes) -> Vec<String> {
+    routes.into_iter().map(|(path, _)| path.replace("{*", "{")).collect()
 }
 
-/// Like [`paths`], for the rest of the Consul API.
-pub(crate) fn consul_paths() -> Vec<String> {
-    consul_routes().into_iter().map(|(path, _)| path.replace("{*", "{")).collect()
-}
-
-fn routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {
+pub(crate) fn routes() -> Routes {
     vec![
         ("/", get(status::page)),
         ("/ready", get(status::ready)),
@@ -91,40 +86,6 @@ fn routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {
         ("/v1/keys/{key}", put(keys::use_key).delete(keys::revoke_key)),
         ("/v1/prometheus", get(prometheus_sd::targets)),
         ("/v1/prometheus/{*name}", get(prometheus_sd::targets_of_service)),
-        ("/v1/agent/self", get(agent::itself)),
-        ("/v1/catalog/services", get(catalog::service_names)),
-        ("/v1/catalog/service/{*name}", get(catalog::service_instances)),
-        ("/v1/health/service/{*name}", get(health::service)),
-        ("/v1/health/state/any", get(health::any_state)),
-    ]
-}
-
-/// Returns the Consul routes that `openapi.json` omits, because Consul's documentation covers them.
-fn consul_routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {
-    vec![
-        ("/v1/agent/members", get(agent::members)),
-        ("/v1/agent/services", get(agent::services)),
-        ("/v1/agent/checks", get(agent::checks)),
-        ("/v1/agent/maintenance", put(agent::node_maintenance)),
-        ("/v1/agent/leave", put(members::leave)),
-        ("/v1/agent/service/{id}", get(agent::service)),
-        ("/v1/agent/service/register", put(agent::register_service)),
-        ("/v1/agent/service/deregister/{*id}", put(agent::deregister_service)),
-        ("/v1/agent/service/maintenance/{*id}", put(agent::service_maintenance)),
-        ("/v1/agent/check/register", put(agent::register_check)),
-        ("/v1/agent/check/deregister/{*id}", put(agent::deregister_check)),
-        ("/v1/agent/check/pass/{*id}", put(agent::pass_check)),
-        ("/v1/agent/check/warn/{*id}", put(agent::warn_check)),
-        ("/v1/agent/check/fail/{*id}", put(agent::fail_check)),
-        ("/v1/agent/check/update/{*id}", put(agent::update_check)),
-        ("/v1/catalog/datacenters", get(catalog::datacenters)),
-        ("/v1/catalog/nodes", get(catalog::nodes)),
-        ("/v1/catalog/node/{name}", get(catalog::node)),
-        ("/v1/health/checks/{*name}", get(health::checks)),
-        ("/v1/health/node/{name}", get(health::node)),
-        ("/v1/health/state/{state}", get(health::state)),
-        ("/v1/status/leader", get(agent::leader)),
-        ("/v1/status/peers", get(agent::peers)),
     ]
 }
 
@@ -132,8 +93,8 @@ async fn wrong_method() -> Response {
     problem(StatusCode::METHOD_NOT_ALLOWED, "wrong method: use one from the Allow header")
 }
 
-async fn fallback(uri: Uri) -> Response {
-    match unsupported::explain(uri.path()) {
+async fn fallback(State(shared): State<HandlerState>, uri: Uri) -> Response {
+    match (shared.other.explain_unsupported)(uri.path()) {
         Some(why) => problem(StatusCode::NOT_IMPLEMENTED, why),
         None => problem(StatusCode::NOT_FOUND, "no such path: see /openapi.json"),
     }

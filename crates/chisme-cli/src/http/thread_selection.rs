@@ -29,7 +29,7 @@ const SHARED_CHUNK_BYTES: usize = 64 * 1024;
 /// A response extension with the body, if that counts against the budget of the shared answers
 /// instead of the listener's memory limit.
 #[derive(Clone)]
-pub(super) struct SharedBody(pub(super) Bytes);
+pub(crate) struct SharedBody(pub(crate) Bytes);
 
 /// The unsent remainder of a response body.
 struct Chunks {

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use chisme_proto::Record;
 use chisme_terminal::{Table, complain, out, stdout_has_colours};
 
+use super::configuration::Configuration;
 use super::node_builder::{builder, resolve_advertised, start_error};
-use crate::agent::registry::restore::configuration;
 use crate::config::cookie::in_use::Cookies;
 use crate::config::settings::Settings;
 use crate::config::tokens::Tokens;
@@ -19,7 +19,7 @@ pub(crate) fn check(argv: &[OsString]) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(resolve_advertised(&mut settings))?;
     let cookies = Cookies::read(&settings.cookie, &settings.args)?;
-    configuration(&settings)?;
+    let configuration = Configuration::of(&settings)?;
     builder(&settings, &Record::default(), &cookies)
         .check()
         .map_err(|error| start_error(&settings, &error))?;
@@ -44,7 +44,7 @@ pub(crate) fn check(argv: &[OsString]) -> anyhow::Result<ExitCode> {
     }
     out(&format!("{}\n", table.render()))?;
     let mut warnings = cookies.warnings();
-    warnings.extend(warnings::warnings(&settings));
+    warnings.extend(configuration.warnings);
     warnings.extend(warnings::foreign_addresses(&settings));
     if let Some(path) = &settings.args.http_token_file {
         warnings.extend(Tokens::read(path).problems);

@@ -10,12 +10,12 @@ use parking_lot::Mutex;
 use tokio::net::UnixListener;
 use tokio::sync::watch;
 
-use crate::agent::registry::handle::Registry;
 use crate::config::cookie::save::CookieFile;
 use crate::http::server::Server;
 use crate::runtime_dir::claim::Claim;
 use crate::runtime_dir::directory::RuntimeDir;
 use crate::runtime_dir::node_file::NodeFile;
+use crate::services::registry::handle::Registry;
 
 /// The agent's control socket.
 pub(super) struct ControlSocket {

@@ -13,11 +13,11 @@ use chisme::NodeName;
 use chisme_terminal::io_message;
 use rustix::process::getuid;
 
-use crate::agent::registry::files::StateFiles;
 use crate::config::settings::Settings;
 use crate::process::disk::sync_parent;
 use crate::process::home_dir::{home, no_home};
 use crate::runtime_dir::claim::{Claim, hashed_stem};
+use crate::services::registry::files::StateFiles;
 
 /// Differs from the extension in the runtime directory, in case both directories are the same.
 const STATE_FILE_EXTENSION: &str = "state.saved";

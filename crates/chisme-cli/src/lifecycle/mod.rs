@@ -5,12 +5,14 @@
 
 mod address_changes;
 pub(crate) mod check_config;
+mod configuration;
 mod control_socket;
 mod data_dir;
 mod dir_watcher;
 mod event_output;
 mod node_builder;
 mod peer_marker;
+mod reload;
 mod shutdown;
 mod siblings;
 pub(crate) mod start;

@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use chisme::{NodeName, StopReason};
 
+use super::reload;
 use crate::agent::AgentState;
-use crate::agent::desired::state::Departure;
-use crate::agent::reload;
-use crate::agent::reload::handle::ReloadRequests;
+use crate::agent::reload::ReloadRequests;
 use crate::process::signals::{SignalRequest, Signals};
 use crate::process::systemd;
+use crate::services::desired::state::Departure;
 
 /// The window within which repeated signals are treated as one. `timeout(1)` signals both the
 /// process and its process group, so the agent receives the signal twice.

@@ -15,6 +15,7 @@ use tokio::net::UnixListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::configuration::Configuration;
 use super::control_socket::ControlSocket;
 use super::data_dir::{DataDir, Storage};
 use super::event_output::{record_events, report_ready};
@@ -22,16 +23,12 @@ use super::node_builder::{resolve_advertised, resolver_settings, start};
 use super::peer_marker::PeerMarker;
 use super::shutdown::{Ended, exit_code, leave_when_stdin_closes, until_stopped};
 use super::siblings::Siblings;
-use super::{address_changes, dir_watcher, status_line};
-use crate::agent::checks::tcp::Dialer;
+use super::{address_changes, dir_watcher, reload, status_line};
 use crate::agent::cookies::file_versions::FileVersions;
 use crate::agent::cookies::origins::Origins;
 use crate::agent::cookies::state::CookieState;
 use crate::agent::cookies::watcher::CookieWatcher;
-use crate::agent::registry::handle::Registry;
-use crate::agent::registry::restore::{configuration, restore};
-use crate::agent::reload;
-use crate::agent::reload::handle::ReloadHandle;
+use crate::agent::reload::ReloadHandle;
 use crate::agent::seeds::saved_peers::SavedPeers;
 use crate::agent::seeds::sources::SeedSources;
 use crate::agent::status::metrics;
@@ -42,7 +39,6 @@ use crate::config::advertised::Advertised;
 use crate::config::cookie::in_use::Cookies;
 use crate::config::flags::EventFormat;
 use crate::config::settings::Settings;
-use crate::config::warnings::warnings;
 use crate::http::access::Access;
 use crate::http::router::router;
 use crate::http::server::{Http, Server, bind_http};
@@ -53,7 +49,11 @@ use crate::process::signals::{Signals, die_with_parent};
 use crate::runtime_dir::directory::RuntimeDir;
 use crate::runtime_dir::ended_leases;
 use crate::runtime_dir::node_file::NodeFile;
-use crate::{dns, logging};
+use crate::services::checks::tcp::Dialer;
+use crate::services::desired::change::Change;
+use crate::services::registry::handle::Registry;
+use crate::services::registry::restore::restore;
+use crate::{consul, dns, logging};
 
 /// The timeout for draining the node's remaining events at shutdown.
 const LAST_EVENTS_TIMEOUT: Duration = Duration::from_millis(200);
@@ -65,6 +65,7 @@ pub(crate) fn run(argv: &[OsString]) -> anyhow::Result<ExitCode> {
     die_with_parent();
     disable_core_dumps();
     let settings = Settings::load(argv)?;
+    let Configuration { change, warnings } = Configuration::of(&settings)?;
     // Record the file versions before reading the cookies so that no change is missed.
     let versions = FileVersions::of(&settings.cookie_files());
     let cookies = Cookies::read(&settings.cookie, &settings.args)?;
@@ -81,10 +82,10 @@ pub(crate) fn run(argv: &[OsString]) -> anyhow::Result<ExitCode> {
 
     // Do not return early from here on, because the log must be flushed.
     let log = logging::start(settings.args.log.clone(), settings.args.log_format)?;
-    for warning in warnings(&settings) {
+    for warning in warnings {
         tracing::warn!("{warning}");
     }
-    let ended = runtime.block_on(run_node(settings, cookies, versions, stdout.clone()));
+    let ended = runtime.block_on(run_node(settings, change, cookies, versions, stdout.clone()));
     if let Some(stdout) = stdout {
         stdout.flush(FLUSH_TIMEOUT);
     }
@@ -95,13 +96,13 @@ pub(crate) fn run(argv: &[OsString]) -> anyhow::Result<ExitCode> {
 /// Starts the node with its servers and background tasks, waits for it to stop, and cleans up.
 async fn run_node(
     mut settings: Settings,
+    configuration: Change,
     cookies: Cookies,
     cookie_versions: FileVersions,
     stdout: Option<LogWriter>,
 ) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen().context("cannot install signal handlers")?;
     resolve_advertised(&mut settings).await?;
-    let configuration = configuration(&settings)?;
     let cookie_state = CookieState::new(cookies.primary.clone(), cookies.accepted.clone());
     cookie_state.log_origins();
     let http = bind_http(&settings)?;
@@ -268,7 +269,11 @@ async fn open_token_file(settings: &Settings) -> Option<TokenFile> {
 }
 
 fn api(name: &'static str, state: &Arc<AgentState>, access: Access) -> std::io::Result<Server> {
-    Server::new(name, router(Arc::clone(state), access), Arc::clone(&state.refusals))
+    Server::new(
+        name,
+        router(Arc::clone(state), access, consul::api::API),
+        Arc::clone(&state.refusals),
+    )
 }
 
 /// Serves the API on the `--http` address until `stopping` is true.

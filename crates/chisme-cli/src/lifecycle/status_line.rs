@@ -5,9 +5,9 @@ use std::sync::Arc;
 use tokio::time::timeout;
 
 use crate::agent::AgentState;
-use crate::agent::desired::findings::CheckOutput;
 use crate::api::status::StatusReport;
 use crate::process::systemd;
+use crate::services::desired::findings::CheckOutput;
 
 /// Tells systemd that the agent is ready, then reports its status periodically and after a reload.
 ///

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use chisme::ServiceStatus;
 
-use crate::agent::desired::state::DesiredState;
+use crate::services::desired::state::DesiredState;
 
 /// How long a leader's service may take to start, unless its candidacy says otherwise.
 const DEFAULT_START_TIMEOUT: Duration = Duration::from_secs(300);

@@ -17,10 +17,10 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use self::session::{AGENT_IS_LEAVING, Session};
-use super::desired::change::Change;
-use super::registry::handle::Registry;
 use crate::api::json_lines::JsonLines;
 use crate::api::leaders::{CandidacyRequest, Role};
+use crate::services::desired::change::Change;
+use crate::services::registry::handle::Registry;
 
 /// How long a leaving agent waits for a leader's report, on top of the stop time.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -11,9 +11,9 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::health::{self, OutOfService, ServicePhase};
-use crate::agent::registry::handle::Registry;
 use crate::api::json_lines::JsonLines;
 use crate::api::leaders::{Action, CandidacyRequest, Role, millis};
+use crate::services::registry::handle::Registry;
 
 pub(super) const AGENT_IS_LEAVING: &str = "the agent is leaving its cluster";
 

@@ -17,8 +17,8 @@ pub(crate) mod versions; // when each part of the catalog has changed
 use std::sync::Arc;
 use std::time::Duration;
 
-use chisme::internal::{ClusterExt, SnapshotExt};
-use chisme::{Cluster, NotReady, Snapshot};
+use chisme::internal::{ClusterExt, MemberExt, SnapshotExt};
+use chisme::{Cluster, Instance, NotReady, Snapshot};
 
 /// How long a restarted agent answers no query while it waits for its former peers. Those that run
 /// find it sooner, and proxies are better off with their old backends than with only this host's.
@@ -116,7 +116,23 @@ pub(crate) fn lacks_records(snapshot: &Snapshot) -> bool {
     listed.any(|member| !member.is_record_known)
 }
 
-/// Returns the tags by which Consul's `near` sorts: those of `--prefer`, or else the usual ones.
+/// Returns the instances grouped by service. If `name` is given, only that service is included.
+///
+/// Instances that listen on another host's loopback address are omitted, because a client using
+/// that address would connect to its own host.
+pub(crate) fn by_service<'a>(snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Vec<&'a Instance>> {
+    let names = name.map_or_else(|| snapshot.listed_services(), |name| vec![name]);
+    let mut services = Vec::new();
+    for name in names {
+        let mut instances = snapshot.listed_instances(name);
+        instances.retain(|one| !one.member.is_out_of_reach(&one.service));
+        services.push(instances);
+    }
+    services
+}
+
+/// Returns the tags by which a query can sort instances by distance: those of `--prefer`, or else
+/// the usual ones.
 pub(crate) fn locality_keys(snapshot: &Snapshot) -> Vec<String> {
     match snapshot.preference().keys() {
         [] => ["node", "zone", "region"].map(String::from).into(),

@@ -15,9 +15,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
 use super::{Listing, Unavailable, lacks_records, locality_keys};
-use crate::agent::desired::check_changes::CheckChanges;
-use crate::agent::desired::state::DesiredState;
-use crate::agent::registry::handle::Registry;
+use crate::services::desired::check_changes::CheckChanges;
+use crate::services::desired::state::DesiredState;
+use crate::services::registry::handle::Registry;
 
 /// How long to wait after a change, so that a burst of changes is handled in one pass.
 pub(crate) const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(100);

@@ -19,8 +19,8 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::agent::shell::{self, ProcessGroup};
 use crate::api::formats::command_name;
+use crate::services::shell::{self, ProcessGroup};
 
 /// The minimum delay between runs, to avoid being throttled by cloud APIs. The delay doubles on
 /// repeated failures, up to [`MAX_PAUSE`], and up to 25% jitter is added.

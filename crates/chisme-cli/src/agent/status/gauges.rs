@@ -7,8 +7,8 @@ use chisme_proto::Subject;
 use metrics::{describe_gauge, gauge, with_local_recorder};
 
 use super::metrics::recorder;
-use crate::agent::desired::state::DesiredState;
 use crate::api::status::StatusReport;
+use crate::services::desired::state::DesiredState;
 
 /// Renders the gauges in the Prometheus text format.
 pub(crate) fn render(report: &StatusReport, state: &DesiredState, cluster: &Cluster) -> String {

@@ -8,9 +8,9 @@ use chisme::{MemberState, Stopped};
 
 use super::problems;
 use crate::agent::AgentState;
-use crate::agent::desired::findings::CheckOutput;
 use crate::api::health::Health;
 use crate::api::status::{KeyRow, SeedRow, StatusReport};
+use crate::services::desired::findings::CheckOutput;
 
 impl AgentState {
     /// Builds the agent's status report.

@@ -3,7 +3,7 @@
 pub(super) mod events;
 pub(super) mod keys;
 pub(super) mod leaders;
-pub(super) mod members;
+pub(crate) mod members;
 pub(super) mod messages;
 pub(super) mod reload;
 pub(super) mod services;

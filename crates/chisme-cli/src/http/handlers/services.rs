@@ -8,7 +8,6 @@ use chisme::internal::SnapshotExt;
 use rand::seq::SliceRandom;
 
 use crate::agent::catalog::Listing;
-use crate::agent::desired::change::{Change, Refusal, StatusLifetime};
 use crate::api::health_check::CheckTarget;
 use crate::api::json;
 use crate::api::services::{Holder, ProgramExit, ServiceHealth, ServiceSpec, StatusChange};
@@ -20,6 +19,7 @@ use crate::http::json_list::list;
 use crate::http::openapi::responses::{
     Done, Forbidden, Held, Invalid, Malformed, NotFound, NotSaved, Unavailable,
 };
+use crate::services::desired::change::{Change, Refusal, StatusLifetime};
 
 /// The maximum length of a lease's holder or job, which the agent stores in its state file.
 const MAX_HOLDER_BYTES: usize = 256;

@@ -9,7 +9,6 @@ use chisme::{Cluster, NodeState, Stopped};
 use chisme_proto::Subject;
 use tokio::task::JoinSet;
 
-use crate::agent::desired::findings::CheckOutput;
 use crate::agent::status::gauges;
 use crate::api::health::Health;
 use crate::api::status::{Readiness, ReadinessQuery, StatusReport};
@@ -19,6 +18,7 @@ use crate::http::extract::HandlerState;
 #[cfg(test)]
 use crate::http::openapi::responses::Unavailable;
 use crate::process::panics::{self, Panicked};
+use crate::services::desired::findings::CheckOutput;
 
 /// The status page of the agent and its cluster.
 const PAGE: &str = include_str!("../page.html");

@@ -6,12 +6,12 @@ use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 
-use crate::agent::desired::change::Change;
 use crate::api::services::TagChanges;
 use crate::http::errors::changed;
 use crate::http::extract::{HandlerState, JsonBody};
 #[cfg(test)]
 use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, NotSaved, Unavailable};
+use crate::services::desired::change::Change;
 
 /// List the tags of this node.
 #[cfg_attr(test, utoipa::path(

@@ -4,17 +4,17 @@
 //! After an API change, `UPDATE_EXPECT=1 cargo test --lib openapi` regenerates the file. The doc
 //! comments of handlers and fields become its descriptions.
 
-pub(super) mod responses;
+pub(crate) mod responses;
 
 use std::collections::BTreeSet;
 
 use utoipa::OpenApi;
 
-use super::consul::{agent, catalog, health};
 use super::handlers::{events, keys, leaders, members, messages, reload, services, status, tags};
 use super::{prometheus_sd, router};
 use crate::api::leaders::{Action, Role};
 use crate::api::status::Problem;
+use crate::consul::api::{self, agent, catalog, health};
 
 #[derive(OpenApi)]
 #[openapi(
@@ -100,5 +100,6 @@ fn committed_file_is_up_to_date() {
 #[test]
 fn every_path_is_described() {
     let described = Api::openapi().paths.paths.into_keys();
-    assert_eq!(BTreeSet::from_iter(router::paths()), described.collect());
+    let routes = router::routes().into_iter().chain(api::described_routes()).collect();
+    assert_eq!(BTreeSet::from_iter(router::paths(routes)), described.collect());
 }
