@@ -1,6 +1,6 @@
 //! Tests instance selection under network faults.
 
-use chisme::internal::BuilderExt;
+use chisme::internal::AgentSettings;
 use chisme::{Cluster, Registration, Service, ServiceStatus, select};
 use chisme_proto::{Record, agent_details_mut};
 use chisme_sim::{millis, secs, seeds};
@@ -109,7 +109,8 @@ async fn start_agent(network: &Network) -> Cluster {
     let mut web = Service::new("web", 80);
     agent_details_mut(&mut web).outlives_node = true;
     let record = Record::default().with_service(web).with_service(Service::new("job", 81));
-    node("b", network.host("b")).record(record).start().await.expect("start the node")
+    let agent = AgentSettings { record, ..AgentSettings::default() };
+    agent.apply(node("b", network.host("b"))).start().await.expect("start the node")
 }
 
 #[tokio::test(start_paused = true)]

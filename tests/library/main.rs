@@ -1,5 +1,6 @@
 //! Integration tests that run real nodes on simulated hosts.
 
+mod addresses;
 mod carts;
 mod coordination;
 mod examples;

@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use chisme::internal::{BuilderExt, ClusterExt};
+use chisme::internal::{AgentSettings, ClusterExt};
 use chisme::seed::{Contact, SeedError, SeedFuture, SeedSource};
 use chisme::{Builder, Cluster, Cookie, ErrorKind, NotReady, Service, Stopped};
 use chisme_proto::{ContactResult, Greeting};
@@ -132,10 +132,11 @@ async fn restarted_node_misses_only_its_peers_unless_it_is_rejected_or_requires_
         for require_seeds in [false, true] {
             let network = Network::new(1);
             let (builder, _other) = set_up(situation, &network).await;
-            let node = start(builder.had_peers(true).require_seeds(require_seeds)).await;
+            let restarted = AgentSettings { had_peers: true, ..AgentSettings::default() };
+            let node = start(restarted.apply(builder).require_seeds(require_seeds)).await;
             sleep(millis(8_050)).await;
             assert!(node.readiness().is_err(), "{situation}");
-            let misses_only_peers = node.connectivity().misses_former_peers;
+            let misses_only_peers = node.connectivity().misses_peers;
             assert_eq!(misses_only_peers, expected && !require_seeds, "{situation}");
         }
     }

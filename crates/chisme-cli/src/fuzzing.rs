@@ -162,7 +162,7 @@ pub(crate) fn agent_state(cluster: Cluster, dir: &Path) -> Arc<AgentState> {
         cluster_name: "default".to_owned(),
         started: Instant::now(),
         dns_ttl: Duration::ZERO,
-        max_members: chisme_proto::DEFAULT_MAX_MEMBERS,
+        max_members: chisme::internal::DEFAULT_MAX_MEMBERS,
         metrics: crate::agent::status::metrics::recorder().handle(),
         notices: Default::default(),
         origins: Default::default(),

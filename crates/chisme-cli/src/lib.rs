@@ -37,6 +37,7 @@ mod consul; // translates Consul's HTTP API and files to and from our own types
 
 // Layer 10: the commands that assemble the parts.
 mod demo; // `chisme demo`
+#[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing; // an agent in this process, for the fuzz targets
 mod lifecycle; // `chisme agent`: start-up, control socket, reload, shutdown

@@ -22,7 +22,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chisme::internal::{InstanceExt, MemberExt, SnapshotExt};
+use chisme::internal::MemberExt;
+use chisme::test_util::{MemberFixture, SnapshotFixture};
 use chisme::{DownReason, Instance, Member, MemberState, Service, Snapshot};
 use chisme_proto::variants;
 

@@ -6,11 +6,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use chisme::internal::platform::{
-    Alarm, Bound, BoxFuture, NameService, NodeThread, Platform, ReadRight, Target,
-};
 use chisme::internal::{Resolver, ResolverSettings};
 use chisme::seed::SeedError;
+use chisme::test_util::{
+    Alarm, Bound, BoxFuture, NameService, NodeThread, Platform, ReadRight, Target,
+};
 use chisme_proto::Subject;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};

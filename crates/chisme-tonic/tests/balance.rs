@@ -5,7 +5,7 @@ use std::io;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use chisme::internal::{BuilderExt, ClusterExt};
+use chisme::internal::{AgentSettings, ClusterExt};
 use chisme::{Cluster, Cookie, Event, Registration, Service, ServiceStatus};
 use chisme_proto::agent_details_mut;
 use chisme_tonic::{Route, ServiceChannel};
@@ -359,7 +359,8 @@ async fn first_request_waits_until_the_node_is_ready() {
     let cookie = Cookie::random();
     let server = node("server@h", &cookie).await;
     let _serving = serve(&server, Server::builder()).await;
-    let builder = Cluster::builder("client@h").cookie(cookie).had_peers(true);
+    let restarted = AgentSettings { had_peers: true, ..AgentSettings::default() };
+    let builder = restarted.apply(Cluster::builder("client@h").cookie(cookie));
     let addr = "127.0.0.1:0".parse().expect("an address");
     let client = builder.bind(addr).start().await.expect("start the node");
     let mut health = HealthClient::new(chisme_tonic::channel(&client, "health"));

@@ -87,6 +87,10 @@
 //! - `test-util`: the hook for `chisme-test`, which enables it. It is not part of the stable API.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
+#![cfg_attr(
+    not(feature = "test-util"),
+    allow(unreachable_pub, reason = "`test_util` exports them")
+)]
 
 // The modules are listed from the lowest layer to the highest. Each may import only from lower
 // layers, as enforced by `tests/architecture`.
@@ -122,6 +126,9 @@ pub mod keyring;
 // Layer 9: what our other crates need beyond the public API.
 #[doc(hidden)]
 pub mod internal;
+#[cfg(feature = "test-util")]
+#[doc(hidden)]
+pub mod test_util;
 
 pub use chisme_proto::{
     Change, Cookie, DEFAULT_PORT, DownCause, DownReason, IpNet, MAX_CANDIDACIES, MAX_CANDIDATES,

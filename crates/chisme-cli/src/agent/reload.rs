@@ -1,7 +1,5 @@
 //! The handle through which the API asks for a reload, and learns how the last one went.
 
-use chisme::Stopped;
-use chisme::internal::STOPPED;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::agent::status::redaction::without_values;
@@ -39,11 +37,11 @@ impl ReloadHandle {
         (Self { requests, last }, receiver)
     }
 
-    /// Asks for a reload, and waits for its outcome.
-    pub(crate) async fn request(&self) -> Result<Outcome, Stopped> {
+    /// Asks for a reload, and waits for its outcome. Returns `None` if the agent is stopping.
+    pub(crate) async fn request(&self) -> Option<Outcome> {
         let (answer, outcome) = oneshot::channel();
-        self.requests.send(answer).await.map_err(|_| STOPPED)?;
-        outcome.await.map_err(|_| STOPPED)
+        self.requests.send(answer).await.ok()?;
+        outcome.await.ok()
     }
 
     pub(crate) fn set_file_problems(&self, problems: Vec<String>) {

@@ -2,7 +2,7 @@
 
 use crate::api::json::DownCause;
 use chisme::Change;
-use chisme_proto::{Participant, Record, Subject};
+use chisme::internal::{Participant, Record, Subject};
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of changes that an event lists.

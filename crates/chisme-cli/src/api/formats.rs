@@ -42,6 +42,22 @@ pub(crate) mod as_text {
     }
 }
 
+/// Serializes a time as in [`rfc3339`], for `#[serde(with = "timestamp")]`.
+pub(crate) mod timestamp {
+    use std::time::SystemTime;
+
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(crate) fn serialize<S: Serializer>(time: &SystemTime, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(&humantime::format_rfc3339_millis(*time))
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<SystemTime, D::Error> {
+        humantime::parse_rfc3339(&String::deserialize(from)?).map_err(D::Error::custom)
+    }
+}
+
 /// Serializes a duration as text, such as `10s`, for `#[serde(with = "duration")]`.
 pub(crate) mod duration {
     use std::time::Duration;

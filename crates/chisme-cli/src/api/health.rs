@@ -38,7 +38,7 @@ impl Health {
             suspected,
             down: count_peers(snapshot.departed(), MemberState::Down),
             state: cluster.state(),
-            is_refused: cluster.is_refused(),
+            is_refused: cluster.connectivity().is_refused,
         }
     }
 }

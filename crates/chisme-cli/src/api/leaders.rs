@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chisme::Quorum;
-use chisme_proto::LeaseTime;
+use chisme::internal::LeaseTime;
 use serde::{Deserialize, Serialize};
 
 /// The value of the `Upgrade` header that turns a connection into a candidacy.

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use chisme_proto::{ContactReport, ContactResult};
+use chisme::internal::{ContactReport, ContactResult};
 use serde::{Deserialize, Serialize};
 
 /// A peer to connect to.

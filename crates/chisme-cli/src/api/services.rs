@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chisme::internal::{Location, NodeAddresses, location};
 use chisme::{Service, ServiceStatus};
-use chisme_proto::{Location, NodeAddresses, location};
 use serde::{Deserialize, Serialize};
 
 use super::formats::as_text;

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use chisme::internal::uptime;
-use chisme_proto::LeaseTime;
+use chisme::internal::{LeaseTime, uptime};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 

@@ -1,25 +1,28 @@
 //! Terminal colours for states and events.
 
-use chisme::{Member, MemberState, Reachability};
+use chisme::{MemberState, Reachability};
 use chisme_terminal::{Cell, Colour};
 
 use crate::api::events::EventKind;
+use crate::api::json::Member;
 
 /// Returns a table cell with a member's state. The cell also notes if the member is busy or
 /// unreachable, or if its record is unknown.
 pub(crate) fn member_state(member: &Member) -> Cell {
     let name = member.state.as_str();
-    if member.is_busy {
+    if member.busy {
         return Cell::new(format!("{name}, host responds"), colour_of(name));
     }
     // `Translated` lasts only for a member's first test, and says nothing about its health.
-    if !matches!(member.reachability, Reachability::Reachable | Reachability::Translated) {
-        return Cell::new(format!("{name}, {}", member.reachability), Some(Colour::Yellow));
+    if let Some(reachability) = &member.reachability
+        && reachability != Reachability::Translated.as_str()
+    {
+        return Cell::new(format!("{name}, {reachability}"), Some(Colour::Yellow));
     }
-    if member.state.is_up() && !member.is_record_known {
+    if member.state.is_up() && member.record_unknown {
         return Cell::new(format!("{name}, services unknown"), Some(Colour::Yellow));
     }
-    if member.state == MemberState::Alive && member.maintenance().is_some() {
+    if member.state == MemberState::Alive && member.maintenance.is_some() {
         return Cell::new(name, Some(Colour::Grey));
     }
     state(name)

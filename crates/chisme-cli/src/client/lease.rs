@@ -4,8 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use chisme::internal::Record;
 use chisme::{Service, ServiceStatus};
-use chisme_proto::Record;
 use chisme_terminal::UsageError;
 use tokio::time::{sleep, timeout};
 

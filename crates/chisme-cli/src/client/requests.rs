@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use chisme::internal::Seed;
-use chisme::{Instance, Member};
 use hyper::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 
 use super::connection::{Client, ClientError, EventStream, UpgradedStream};
 use crate::api::cookie_text::CookieText;
-use crate::api::json;
+use crate::api::json::{Instance, Member};
 use crate::api::keys::{AddedKey, KeyStep, MemberKeysRow, NewKey};
 use crate::api::leaders::{CANDIDACY_PROTOCOL, CandidacyRequest, Job};
 use crate::api::members::{
@@ -29,21 +28,17 @@ const ESCAPED: &AsciiSet =
 impl Client {
     /// Returns all members, including the agent itself and members that are down or have left.
     pub(crate) async fn members(&self) -> Result<Vec<Member>, ClientError> {
-        let rows: Vec<json::Member> = self.call(Method::GET, "/v1/members", &()).await?;
-        parse_rows(rows)
+        self.call(Method::GET, "/v1/members", &()).await
     }
 
     /// Returns the services of all members, in any status.
-    pub(crate) async fn services(&self) -> Result<Vec<ServiceRow>, ClientError> {
-        let rows: Vec<json::Instance> = self.call(Method::GET, "/v1/services", &()).await?;
-        parse_rows(rows)
+    pub(crate) async fn services(&self) -> Result<Vec<Instance>, ClientError> {
+        self.call(Method::GET, "/v1/services", &()).await
     }
 
     /// Returns the instances of the service `name` that are available to handle requests.
     pub(crate) async fn instances(&self, name: &str) -> Result<Vec<Instance>, ClientError> {
-        let rows: Vec<json::Instance> =
-            self.call(Method::GET, &format!("/v1/instances/{}", escape(name)), &()).await?;
-        parse_rows(rows)
+        self.call(Method::GET, &format!("/v1/instances/{}", escape(name)), &()).await
     }
 
     /// Registers a local service, or renews `holder`'s lease.
@@ -254,36 +249,6 @@ fn service_path(name: &str, holder: Option<&str>) -> String {
         Some(holder) => format!("/v1/services/{name}?holder={}", escape(holder)),
         None => format!("/v1/services/{name}"),
     }
-}
-
-/// An instance, as `chisme services` lists it.
-pub(crate) struct ServiceRow {
-    pub(crate) instance: Instance,
-    /// Why the instance gets no requests, or `None` if it does.
-    pub(crate) withheld: Option<String>,
-}
-
-impl From<Instance> for ServiceRow {
-    fn from(instance: Instance) -> Self {
-        Self { instance, withheld: None }
-    }
-}
-
-impl TryFrom<json::Instance> for ServiceRow {
-    type Error = json::InvalidField;
-
-    fn try_from(mut json: json::Instance) -> Result<Self, json::InvalidField> {
-        Ok(Self { withheld: json.withheld.take(), instance: json.try_into()? })
-    }
-}
-
-/// Converts the rows of a response to the library's types.
-fn parse_rows<Row, T>(rows: Vec<Row>) -> Result<Vec<T>, ClientError>
-where
-    T: TryFrom<Row, Error = json::InvalidField>,
-{
-    let parsed: Result<Vec<T>, _> = rows.into_iter().map(T::try_from).collect();
-    parsed.map_err(|error| ClientError::BadResponse(error.to_string()))
 }
 
 /// Returns the URL path for a topic, escaped because topics can contain arbitrary text.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chisme::Service;
-use chisme_proto::{Location, NodeAddresses, with_location};
+use chisme::internal::{Location, NodeAddresses, with_location};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};

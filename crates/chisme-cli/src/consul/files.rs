@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chisme_proto::Record;
+use chisme::internal::Record;
 use chisme_terminal::UsageError;
 
 use super::definition::{CheckDefinition, Origin, ServiceDefinition, parse};

@@ -9,6 +9,7 @@ use chisme::{Instance, Member, NodeName, Snapshot};
 use rand::seq::SliceRandom;
 
 use super::names;
+use crate::agent::catalog::{listed_member, listed_members};
 use crate::api::service_tags::has_tag;
 
 /// How long a service name stays in DNS after its last instance is gone. Keeping the name avoids an
@@ -96,7 +97,7 @@ impl NameCache {
     }
 
     fn refresh_members(&mut self, snapshot: &Snapshot) {
-        let listed = snapshot.listed_members();
+        let listed = listed_members(snapshot);
         let current = listed.iter().map(|one| (&one.name, one.state.is_up()));
         let known = self.members.source.iter().map(|(name, is_up)| (name, *is_up));
         if known.eq(current.clone()) {
@@ -117,7 +118,7 @@ impl Directory {
         match members.get(name) {
             Some(Some(index)) => {
                 let (name, _) = &self.members.source[*index];
-                Some(Vec::from_iter(self.snapshot.listed_member(name)))
+                Some(Vec::from_iter(listed_member(&self.snapshot, name)))
             }
             Some(None) => Some(Vec::new()),
             None => members.has_below(name).then(Vec::new),
@@ -192,7 +193,7 @@ fn members(snapshot: &Snapshot) -> Tree<Option<usize>> {
     let mut short_names = Tree::default();
     let mut host_names = Tree::default();
     let mut whole_names = Tree::default();
-    for (index, member) in snapshot.listed_members().into_iter().enumerate() {
+    for (index, member) in listed_members(snapshot).into_iter().enumerate() {
         let tree = if member.state.is_up() { &mut short_names } else { &mut members };
         tree.add(&names::of(member.name.local()), index);
         if member.state.is_up() {
@@ -271,8 +272,8 @@ fn reversed(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use chisme::Service;
-    use chisme::internal::MemberExt;
-    use chisme_proto::Record;
+    use chisme::internal::Record;
+    use chisme::test_util::{MemberFixture, SnapshotFixture};
 
     use super::*;
 

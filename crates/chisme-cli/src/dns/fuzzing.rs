@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chisme::internal::{MemberExt, SnapshotExt};
+use chisme::internal::Record;
+use chisme::test_util::{MemberFixture, SnapshotFixture};
 use chisme::{Member, MemberState, Service, Snapshot};
-use chisme_proto::Record;
 use hickory_proto::op::{Message, MessageType};
 
 use super::query::Transport;

@@ -6,6 +6,7 @@
 //! services. `static_zone` serves the demo's records.
 
 mod directory;
+#[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod host_cache;
 mod names;

@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use chisme::Cluster;
-use chisme::internal::Resolver;
-use chisme_proto::ClusterName;
+use chisme::internal::{ClusterName, Resolver};
 use metrics::{Counter, counter, describe_counter};
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};

@@ -3,9 +3,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chisme::internal::{MemberExt, SnapshotExt};
+use chisme::internal::Record;
+use chisme::test_util::{MemberFixture, SnapshotFixture};
 use chisme::{Member, MemberState, Service, ServiceStatus, Snapshot};
-use chisme_proto::Record;
 use hickory_proto::op::{Edns, Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -5,7 +5,7 @@ use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use chisme::Stopped;
-use chisme_proto::RecordError;
+use chisme::internal::RecordError;
 use serde::Serialize;
 
 use crate::agent::catalog::Unavailable;

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
-use chisme::internal::SnapshotExt;
+use chisme::internal::{Presence, SnapshotExt};
 use chisme::{Instance, ServiceStatus, Snapshot};
-use chisme_proto::selection::Presence;
 use serde::Serialize;
 
 use super::extract::HandlerState;
@@ -104,9 +103,9 @@ fn label(kind: &str, key: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use chisme::internal::{InstanceExt, MemberExt};
+    use chisme::internal::Record;
+    use chisme::test_util::{MemberFixture, SnapshotFixture};
     use chisme::{Member, Service};
-    use chisme_proto::Record;
     use serde_json::json;
 
     use super::*;

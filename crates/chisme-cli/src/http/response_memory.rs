@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 use chisme::internal::{MemberExt, SnapshotExt};
 use chisme::{Cluster, Instance, Member, Snapshot};
 
+use crate::agent::catalog::listed_member;
+
 /// The minimum time between measurements. Measuring is expensive because it compares every member
 /// across two snapshots.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
@@ -63,18 +65,19 @@ fn outdated_bytes(old: &Arc<Snapshot>, current: &Arc<Snapshot>) -> usize {
         return 0;
     }
     let mut bytes = size_of_val(old.members()) + size_of_val(old.departed());
-    bytes += size_of_val(old.retained_members());
-    for (name, instances) in old.instances_by_service() {
+    bytes += size_of_val(old.retained().members);
+    for name in old.listed_services() {
+        let instances = old.all_instances(name);
         bytes += INDEX_BYTES_PER_SERVICE;
         if !std::ptr::eq(instances, current.all_instances(name)) {
             // The index stores a `u64` hash seed for each instance.
             bytes += instances.len() * size_of::<(Instance, u64)>();
         }
     }
-    for member in old.members().iter().chain(old.retained_members()) {
+    for member in old.members().iter().chain(old.retained().members) {
         let (name, record) = (&member.name, member.record());
         let is_current =
-            current.listed_member(name).is_some_and(|now| Arc::ptr_eq(now.record(), record));
+            listed_member(current, name).is_some_and(|now| Arc::ptr_eq(now.record(), record));
         if !is_current {
             // Split the record's size among the snapshots that hold it, not counting the extra
             // reference from the service index.
@@ -87,7 +90,8 @@ fn outdated_bytes(old: &Arc<Snapshot>, current: &Arc<Snapshot>) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use chisme_proto::Record;
+    use chisme::internal::Record;
+    use chisme::test_util::{MemberFixture, SnapshotFixture};
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use chisme::Cluster;
-use chisme::internal::{AddressWatch, ClusterExt, Resolver};
+use chisme::internal::{AddressWatch, Resolver};
 
 use crate::config::advertised::{self, Advertised};
 use crate::config::host_address::{HostAddress, bound};

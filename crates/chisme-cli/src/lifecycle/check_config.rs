@@ -3,7 +3,6 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use chisme_proto::Record;
 use chisme_terminal::{Table, complain, out, stdout_has_colours};
 
 use super::configuration::Configuration;
@@ -20,9 +19,7 @@ pub(crate) fn check(argv: &[OsString]) -> anyhow::Result<ExitCode> {
     runtime.block_on(resolve_advertised(&mut settings))?;
     let cookies = Cookies::read(&settings.cookie, &settings.args)?;
     let configuration = Configuration::of(&settings)?;
-    builder(&settings, &Record::default(), &cookies)
-        .check()
-        .map_err(|error| start_error(&settings, &error))?;
+    builder(&settings, &cookies).check().map_err(|error| start_error(&settings, &error))?;
     let mut table = Table::new(stdout_has_colours(), &["SETTING", "VALUE", "FROM"]);
     for setting in flags::settings() {
         let key = setting.get_id().as_str();

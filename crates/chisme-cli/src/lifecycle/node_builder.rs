@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use chisme::internal::{BuilderExt, Resolver, ResolverSettings};
+use chisme::internal::{AgentSettings, Record, Resolver, ResolverSettings, Retention, Sibling};
 use chisme::{Builder, Cluster, Cookie, StartError};
-use chisme_proto::selection::Retention;
-use chisme_proto::{Record, Sibling};
 use chisme_terminal::with_causes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -26,11 +24,19 @@ pub(super) async fn start(
     siblings: watch::Receiver<Vec<Sibling>>,
     seed_sources: &mut SeedSources,
 ) -> anyhow::Result<Cluster> {
-    let mut builder =
-        builder(settings, record, cookies).siblings(siblings).had_peers(peer_marker.exists);
-    if let Some(session) = peer_marker.session {
-        builder = builder.previous_session(session);
-    }
+    let own = AgentSettings {
+        record: record.clone(),
+        previous_session: peer_marker.session,
+        had_peers: peer_marker.exists,
+        siblings: Some(siblings),
+        retention: Retention {
+            stale_timeout: settings.args.stale_timeout,
+            down_retention: settings.args.down_retention,
+        },
+        resolver: Some(seed_sources.resolver()),
+        versions: settings.args.test_protocol.clone(),
+    };
+    let mut builder = own.apply(builder(settings, cookies));
     if cookies.file.lock().path.is_some() {
         let file = Arc::clone(&cookies.file);
         builder = builder.save_cookie(move |cookie| save(&file, &cookie));
@@ -39,7 +45,7 @@ pub(super) async fn start(
         builder = builder.seed_source(source);
     }
     // The host's services have their own checks, and must not drop out because the agent is busy.
-    let builder = builder.watch_runtime(false).resolver(seed_sources.resolver());
+    let builder = builder.watch_runtime(false);
     let cluster = builder.start().await.map_err(|error| start_error(settings, &error))?;
     seed_sources.set_node(cluster.clone());
     Ok(cluster)
@@ -70,7 +76,7 @@ pub(super) fn start_error(settings: &Settings, error: &StartError) -> anyhow::Er
 }
 
 /// Returns a node builder configured from `settings`.
-pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -> Builder {
+pub(super) fn builder(settings: &Settings, cookies: &Cookies) -> Builder {
     let args = &settings.args;
     let mut builder = Cluster::builder(settings.name.as_str())
         .cookie(cookies.primary.cookie.clone())
@@ -79,10 +85,6 @@ pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -
         .require_seeds(args.require_seeds)
         .prefer(&args.prefer)
         .lifelines(args.lifelines)
-        .retention(Retention {
-            stale_timeout: args.stale_timeout,
-            down_retention: args.down_retention,
-        })
         .record_retention(args.down_retention.max(args.stale_timeout));
     if let Some(time) = args.max_freeze {
         builder = builder.max_freeze(time);
@@ -95,9 +97,6 @@ pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -
     }
     if let Some(time) = args.forget_after {
         builder = builder.forget_after(time);
-    }
-    if let Some(versions) = args.test_protocol {
-        builder = builder.versions(versions);
     }
     for cookie in &cookies.accepted {
         builder = builder.accept_cookie(cookie.cookie.clone());
@@ -114,7 +113,7 @@ pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -
     for seed in seed_setting::names(&settings.seeds) {
         builder = builder.seed(&seed);
     }
-    builder.record(record.clone())
+    builder
 }
 
 /// Returns the DNS resolver settings used for seeds, health checks and other host names.

@@ -91,7 +91,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use chisme::Member;
-    use chisme::internal::{MemberExt, SnapshotExt};
+    use chisme::test_util::{MemberFixture, SnapshotFixture};
     use chisme_test::{Network, cookie};
 
     use super::*;

@@ -2,7 +2,6 @@
 //! cookies when their files change.
 
 use anyhow::bail;
-use chisme::internal::ClusterExt;
 
 use super::configuration::Configuration;
 use crate::agent::AgentState;
@@ -92,7 +91,7 @@ impl Reloader {
             }
             let names = seed_setting::names(&settings.seeds);
             let sources = self.seeds.replace(&settings.seeds);
-            cluster.set_seeds(&names, sources).await.map_err(anyhow::Error::from_boxed)?;
+            cluster.set_seeds(&names, sources).await?;
             let shown: Vec<String> = settings.seeds.iter().map(ToString::to_string).collect();
             tracing::info!("reload: the seeds are now {shown:?}");
         }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use chisme::NodeName;
-use chisme_proto::Sibling;
+use chisme::internal::Sibling;
 use tokio::sync::watch;
 
 use crate::runtime_dir::directory::RuntimeDir;

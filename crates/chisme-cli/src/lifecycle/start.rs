@@ -9,8 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context;
 use chisme::Cluster;
-use chisme::internal::Resolver;
-use chisme_proto::Sibling;
+use chisme::internal::{Resolver, Sibling};
 use tokio::net::UnixListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -157,7 +156,7 @@ async fn run_node(
         cluster_name: settings.args.cluster.to_string(),
         started,
         dns_ttl: settings.args.dns_ttl,
-        max_members: settings.args.max_members.unwrap_or(chisme_proto::DEFAULT_MAX_MEMBERS),
+        max_members: settings.args.max_members.unwrap_or(chisme::internal::DEFAULT_MAX_MEMBERS),
         metrics,
         notices: Notices::not_restored(restored.notices, SystemTime::now()),
         origins,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bincode::config::standard;
 use chisme::Service;
-use chisme_proto::{MAX_KEY_BYTES, agent_details, agent_details_mut, check_address};
+use chisme::internal::{MAX_KEY_BYTES, agent_details, agent_details_mut, check_address};
 use serde::{Deserialize, Serialize};
 
 /// A tag, an address and a port.

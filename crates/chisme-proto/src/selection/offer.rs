@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Reason;
 use crate::types::{
     DownCause, DownReason, Endpoints, MemberState, NodeName, Reachability, Service, agent_details,
-    has_loopback_address,
+    is_loopback_address,
 };
 
 /// A service instance, or a member, as the calling node sees it.
@@ -78,7 +78,8 @@ impl Offer<'_> {
     /// Returns whether the service has a loopback address on another host.
     #[inline]
     pub fn is_out_of_reach(&self) -> bool {
-        !self.is_on_this_host && self.service.is_some_and(has_loopback_address)
+        !self.is_on_this_host
+            && self.service.and_then(Service::address).is_some_and(is_loopback_address)
     }
 
     /// Returns whether the member's process has ended, but the service probably still runs. That is

@@ -54,7 +54,7 @@ pub use record_limits::{
 pub(crate) use record_limits::{MAX_PUBLISHED_BYTES, check_service_name};
 pub use service::{
     RESTART_GRACE, Service, ServiceStatus, Services, agent_details, agent_details_mut,
-    has_loopback_address, location, with_location,
+    is_loopback_address, location, with_location,
 };
 pub use status::MemberState;
 pub(crate) use status::{Incarnation, LAST_INCARNATION, Status};

@@ -218,10 +218,9 @@ impl Service {
     }
 }
 
-/// Returns whether a service's address is a loopback address, `localhost`, a name below it
-/// (RFC 6761) or one of its usual aliases. Such a service is offered only on its own host.
-pub fn has_loopback_address(service: &Service) -> bool {
-    let Some(address) = service.address() else { return false };
+/// Returns whether an address is a loopback address, `localhost`, a name below it (RFC 6761) or one
+/// of its usual aliases. A service at such an address is offered only on its own host.
+pub fn is_loopback_address(address: &str) -> bool {
     if let Ok(ip) = address.parse::<std::net::IpAddr>() {
         return ip.to_canonical().is_loopback();
     }

@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme::internal::platform::{
+use chisme::test_util::{
     Addresses, Bound, BoxFuture, Connecting, Connection, Listener, Received, Transport,
     wanted_endpoints,
 };

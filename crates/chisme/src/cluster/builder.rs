@@ -19,7 +19,7 @@ use super::node_name;
 use crate::driver::SaveCookie;
 use crate::error::{Error, ErrorKind};
 use crate::platform::{self, Platform};
-use crate::seed::{Resolver, ResolverSettings, Seed, SeedSource};
+use crate::seed::{Resolver, ResolverSettings, Seed, SeedSource, trimmed};
 
 /// An error from starting a node. No socket or task is left behind.
 #[derive(Debug, thiserror::Error)]
@@ -314,12 +314,7 @@ impl Builder {
     /// Adds several [seeds](Self::seed). Surrounding whitespace and blank entries are ignored, so
     /// you can pass `list.split(',')`.
     pub fn seeds(mut self, seeds: impl IntoIterator<Item: AsRef<str>>) -> Self {
-        for seed in seeds {
-            let seed = seed.as_ref().trim();
-            if !seed.is_empty() {
-                self.seeds.push(seed.to_owned());
-            }
-        }
+        self.seeds.extend(trimmed(seeds));
         self
     }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -123,6 +124,7 @@ pub(crate) struct FixedSettings {
     pub(crate) cluster: ClusterName,
     pub(crate) bound: Vec<SocketAddr>,
     pub(crate) resolver: Resolver,
+    pub(crate) seed_files: Vec<PathBuf>,
     pub(crate) allowed: Vec<IpNet>,
     pub(crate) platform: Arc<dyn Platform>,
 }
@@ -220,7 +222,12 @@ impl Cluster {
         self.0.channels.snapshots.get().connectivity.state
     }
 
-    pub(crate) fn last_heard(&self) -> Option<Duration> {
+    /// Returns how long ago this node last received a datagram from any peer, or `None` if it has
+    /// not received any. Does not block.
+    ///
+    /// A node with peers hears from them about once a second, so a long silence is an early sign
+    /// that it is cut off, before its [`state`](Self::state) says so.
+    pub fn last_heard(&self) -> Option<Duration> {
         let clock = &self.0.channels.clock;
         Some(clock.now().saturating_since(clock.last_heard()?))
     }

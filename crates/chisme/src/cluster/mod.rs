@@ -6,6 +6,8 @@ pub(crate) mod builder;
 pub(crate) mod handle;
 pub(crate) mod waiting;
 
+mod addresses;
+
 pub(crate) mod member_watch;
 
 pub(crate) mod event_stream;

@@ -97,8 +97,8 @@ impl Builder {
         self.platform.note_timeout(self.down_after);
         let Self { platform, allowed, siblings, save_cookie, sources: mut custom, .. } = self;
         let resolver = self.shared_resolver.unwrap_or_else(|| platform.resolver(self.resolver));
-        for path in self.seed_files {
-            custom.push(Box::new(FileSeeds::new(path, resolver.clone())));
+        for path in &self.seed_files {
+            custom.push(Box::new(FileSeeds::new(path.clone(), resolver.clone())));
         }
         let mut sources = Vec::new();
         for source in custom {
@@ -156,6 +156,7 @@ impl Builder {
             cluster,
             bound: transport.local_addrs(),
             resolver,
+            seed_files: self.seed_files,
             allowed,
             platform: Arc::clone(&platform),
         };

@@ -38,7 +38,7 @@ pub(crate) use isolated::Isolated;
 pub(crate) use lookup::ResolverSettings;
 pub(crate) use resolver::Resolver;
 pub(crate) use source_set::{SeedOutcome, SeedStatus, Seeds};
-pub(crate) use sources::{FileSeeds, dns_sources};
+pub(crate) use sources::{FileSeeds, dns_sources, trimmed};
 pub use sources::{SeedFuture, SeedSource};
 pub(crate) use syntax::{ParseSeedError, Seed};
 

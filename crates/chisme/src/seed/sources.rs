@@ -90,6 +90,12 @@ impl SeedSource for DnsSeeds {
     }
 }
 
+/// Returns the seeds without their surrounding whitespace, and without blank entries.
+pub(crate) fn trimmed(seeds: impl IntoIterator<Item: AsRef<str>>) -> Vec<String> {
+    let seeds = seeds.into_iter().map(|seed| seed.as_ref().trim().to_owned());
+    seeds.filter(|seed| !seed.is_empty()).collect()
+}
+
 /// Parses the seeds and returns a source for each.
 pub(crate) fn dns_sources(
     seeds: &[String],

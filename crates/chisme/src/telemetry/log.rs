@@ -1,6 +1,6 @@
 //! Logs one tracing event per change, with stable names and fields, inside the node's span.
 
-use chisme_proto::{NodeName, Warning, has_loopback_address};
+use chisme_proto::{NodeName, Warning, is_loopback_address};
 use tracing::Span;
 
 use crate::{Change, Event, Member, Service};
@@ -93,7 +93,9 @@ fn check_service_addresses(local: &Member, changes: &[Change]) {
 
 /// Warns if a local service is hidden from other hosts because it has a loopback address.
 pub(crate) fn warn_if_loopback(local: &Member, service: &Service) {
-    if has_loopback_address(service) && !local.service_ips().all(|ip| ip.is_loopback()) {
+    if service.address().is_some_and(is_loopback_address)
+        && !local.service_ips().all(|ip| ip.is_loopback())
+    {
         tracing::warn!(
             "the service {} has the loopback address {}, so it is offered only on this host: omit the address to offer it to other hosts",
             service.id(),

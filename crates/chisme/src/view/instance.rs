@@ -46,7 +46,9 @@ impl PartialEq for Instance {
 impl Eq for Instance {}
 
 impl Instance {
-    pub(crate) fn new(member: impl Into<Arc<Member>>, service: impl Into<Arc<Service>>) -> Self {
+    /// Pairs a member with one of its [services](Member::services), for example to learn the
+    /// addresses that a member's services had before it went down.
+    pub fn new(member: impl Into<Arc<Member>>, service: impl Into<Arc<Service>>) -> Self {
         Self { member: member.into(), service: service.into() }
     }
 

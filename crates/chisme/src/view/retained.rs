@@ -61,11 +61,6 @@ impl Retained {
         names.filter(|name| self.instances(name, viewpoint).next().is_some())
     }
 
-    /// Returns a service's instances on the retained members, whether or not they are listed.
-    pub(crate) fn all_instances(&self, service: &str) -> &[Instance] {
-        self.index.get(service)
-    }
-
     /// Returns the listed instances of a service, sorted by member name and then by id.
     pub(super) fn instances<'a>(
         &'a self,

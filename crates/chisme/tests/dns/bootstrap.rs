@@ -3,8 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme::internal::{BuilderExt, ClusterExt, SeedOutcome};
+use chisme::internal::{ClusterExt, SeedOutcome};
 use chisme::seed::SeedError;
+use chisme::test_util::with_seed_cadence;
 use chisme::{Cluster, Cookie, NotReady};
 use chisme_proto::SeedCadence;
 use hickory_server::proto::op::ResponseCode;
@@ -127,8 +128,7 @@ async fn dead_addresses_do_not_hide_live_seed() {
     let mut cadence = SeedCadence::default();
     cadence.alone_min = 10 * DEADLINE;
     cadence.alone_max = 10 * DEADLINE;
-    let mut builder = Cluster::builder("b@h")
-        .seed_cadence(cadence)
+    let mut builder = with_seed_cadence(Cluster::builder("b@h"), cadence)
         .cookie(Cookie::new("a cookie for these tests").expect("long enough"))
         .bind("127.0.0.1:0".parse().expect("an address"))
         .name_server(server.addr());
@@ -202,11 +202,10 @@ async fn dns_timeout_or_server_failure_keeps_a_node_unready() {
     cadence.alone_max = cadence.alone_min;
     let mut nodes = Vec::new();
     for (name, require_seeds) in [("lenient@h", false), ("strict@h", true)] {
-        let builder = Cluster::builder(name)
+        let builder = with_seed_cadence(Cluster::builder(name), cadence.clone())
             .cookie(Cookie::new("a cookie for these tests").expect("long enough"))
             .bind(([127, 0, 0, 1], 0).into())
             .seed(seed)
-            .seed_cadence(cadence.clone())
             .require_seeds(require_seeds)
             .name_server(server.addr());
         nodes.push(builder.start().await.expect("start the node"));

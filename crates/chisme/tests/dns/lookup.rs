@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use std::sync::mpsc;
 use std::time::{Duration, SystemTime};
 
-use chisme::internal::{DnsSeeds, Resolver, ResolverSettings, SeedOutcome, Seeds};
+use chisme::internal::{DnsSeeds, Resolver, ResolverSettings, SeedOutcome};
 use chisme::seed::SeedError;
+use chisme::test_util::Seeds;
 use hickory_server::proto::op::ResponseCode;
 use hickory_server::proto::rr::rdata::{CNAME, SRV};
 use hickory_server::proto::rr::{Name, RData, RecordType};

@@ -4,8 +4,9 @@ use std::assert_matches;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
-use chisme::internal::{FileSeeds, Resolver, ResolverSettings, SeedOutcome, Seeds};
+use chisme::internal::{FileSeeds, Resolver, ResolverSettings, SeedOutcome};
 use chisme::seed::{Contact, SeedError, SeedFuture, SeedSource};
+use chisme::test_util::Seeds;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

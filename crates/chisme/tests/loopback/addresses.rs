@@ -3,7 +3,6 @@
 use std::net::{SocketAddr, UdpSocket};
 
 use chisme::diagnostics::Warning;
-use chisme::internal::MemberExt;
 use chisme::{Event, StartError};
 use chisme_proto::ContactResult;
 
@@ -14,11 +13,8 @@ async fn nodes_join_over_ipv4() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     join(&b, &a).await;
     let seen = a.snapshot();
-    assert_eq!(
-        seen.others().next().expect("a peer").endpoints().v4.map(SocketAddr::V4),
-        Some(b.local_addrs()[0])
-    );
-    assert_eq!(seen.others().next().expect("a peer").endpoints().v6, None);
+    let addrs: Vec<_> = seen.others().next().expect("a peer").addrs().collect();
+    assert_eq!(addrs, [b.local_addrs()[0]]);
 }
 
 #[tokio::test]
@@ -27,7 +23,7 @@ async fn nodes_join_over_ipv6() {
     let a = node("a@h", "::1").start().await.expect("start the node");
     let b = node("b@h", "::1").start().await.expect("start the node");
     join(&b, &a).await;
-    assert_eq!(a.snapshot().others().next().expect("a peer").endpoints().v4, None);
+    assert!(a.snapshot().others().next().expect("a peer").addrs().all(|addr| addr.is_ipv6()));
     assert!(b.ping("a@h").await.expect("the peer responds") < TIMEOUT);
 }
 
@@ -72,10 +68,8 @@ async fn unspecified_address_is_advertised_as_configured() {
     let b = started("b@h").await;
     b.connect(&format!("127.0.0.1:{}", port(&a))).await.expect("an address");
     let seen = b.wait_for_members(2, TIMEOUT).await.expect("the node sees its peer");
-    assert_eq!(
-        seen.others().next().expect("a peer").endpoints().to_string(),
-        format!("127.0.0.1:{}", port(&a))
-    );
+    let addrs: Vec<_> = seen.others().next().expect("a peer").addrs().collect();
+    assert_eq!(addrs, [SocketAddr::from(([127, 0, 0, 1], port(&a)))]);
 }
 
 #[tokio::test]

@@ -30,7 +30,7 @@ async fn refused_or_stopped_node_is_never_ready() {
     assert!(a.readiness().is_ok() && b.readiness().is_ok());
     let seed = b.local_addrs()[0].to_string();
     impostor.connect(&seed).await.expect_err("the name is taken");
-    assert!(impostor.is_refused());
+    assert!(impostor.connectivity().is_refused);
     assert_eq!(impostor.readiness(), Err(chisme::NotReady::Refused));
     let error = impostor.wait_for_members(1, Duration::ZERO).await.expect_err("it is refused");
     assert!(error.to_string().contains("the name a@h is taken"), "{error}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chisme::internal::ClusterExt;
 use chisme::{Cluster, ErrorKind, Event, Service, ServiceStatus};
-use chisme_proto::RecordEdit;
+use chisme_proto::Record;
 use tokio::time::timeout;
 
 use super::{TIMEOUT, join, node, started, until};
@@ -68,8 +68,10 @@ async fn service_is_found_while_registered_and_running() {
 async fn stale_guard_does_not_affect_a_newer_registration() {
     let a = started("a@h").await;
     let old = a.register(Service::new("billing", 8080)).await.expect("a service");
-    let removal = RecordEdit::Deregister("billing".to_owned());
-    a.edit_record(removal).await.expect("the node runs").expect("deregister the service");
+    a.replace_record(Record::default())
+        .await
+        .expect("the node runs")
+        .expect("deregister the service");
     let new = a.register(Service::new("billing", 9090)).await.expect("a service");
     let error = old.drain().await.expect_err("the service belongs to another guard");
     assert_eq!(error.kind(), ErrorKind::NotFound);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chisme::internal::platform::{BoxFuture, Platform, ReadRight};
+use chisme::test_util::{BoxFuture, Platform, ReadRight};
 use chisme_proto::Subject;
 use chisme_test::internal::{Owner, new_host};
 use rand::RngExt;

@@ -8,8 +8,7 @@
 //!   answers only with the instances it has.
 //! - While any member's record is missing, a service with no known instances is [`Unavailable`].
 //!
-//! Which instances are listed, and which of them get requests, is decided by
-//! [`chisme_proto::selection`].
+//! Which instances are listed, and which of them get requests, is decided by the library.
 
 pub(crate) mod answers; // the answers that equal queries share
 pub(crate) mod versions; // when each part of the catalog has changed
@@ -18,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme::internal::{ClusterExt, MemberExt, SnapshotExt};
-use chisme::{Cluster, Instance, NotReady, Snapshot};
+use chisme::{Cluster, Instance, Member, NodeName, NotReady, Snapshot};
 
 /// How long a restarted agent answers no query while it waits for its former peers. Those that run
 /// find it sooner, and proxies are better off with their old backends than with only this host's.
@@ -95,16 +94,18 @@ enum Knowledge {
 /// Returns how much the node knows, or fails if it should answer no query at all.
 fn knowledge(cluster: &Cluster) -> Result<Knowledge, Unavailable> {
     let connectivity = cluster.connectivity();
-    if !connectivity.misses_former_peers && !connectivity.has_silent_seed {
+    if !connectivity.misses_peers {
         return match connectivity.not_ready {
             None => Ok(Knowledge::Complete),
             Some(why) => Err(Unavailable::NotReady(why)),
         };
     }
     let snapshot = cluster.snapshot();
-    let uptime = cluster.now().duration_since(snapshot.local().since).unwrap_or_default();
+    let uptime = connectivity.now.duration_since(snapshot.local().since).unwrap_or_default();
     match connectivity.not_ready {
-        None if uptime >= snapshot.viewpoint().retention.stale_timeout => Ok(Knowledge::Complete),
+        None if uptime >= snapshot.retained().viewpoint.retention.stale_timeout => {
+            Ok(Knowledge::Complete)
+        }
         Some(why) if uptime < FORMER_PEERS_GRACE => Err(Unavailable::NotReady(why)),
         _ => Ok(Knowledge::Partial),
     }
@@ -112,8 +113,25 @@ fn knowledge(cluster: &Cluster) -> Result<Knowledge, Unavailable> {
 
 /// Returns whether a listed member may have services that this agent does not know.
 pub(crate) fn lacks_records(snapshot: &Snapshot) -> bool {
-    let mut listed = snapshot.members().iter().chain(snapshot.retained_members());
+    let mut listed = snapshot.members().iter().chain(snapshot.retained().members);
     listed.any(|member| !member.is_record_known)
+}
+
+/// Returns the members that are up or retained, sorted by name.
+pub(crate) fn listed_members(snapshot: &Snapshot) -> Vec<&Member> {
+    let retained = snapshot.retained().members;
+    let mut members: Vec<_> = snapshot.members().iter().chain(retained).collect();
+    members.sort_by_key(|member| &member.name);
+    members
+}
+
+/// Returns one of the [`listed_members`].
+pub(crate) fn listed_member<'a>(snapshot: &'a Snapshot, name: &NodeName) -> Option<&'a Member> {
+    let retained = snapshot.retained().members;
+    match retained.binary_search_by(|member| member.name.cmp(name)) {
+        Ok(position) => retained.get(position),
+        Err(_) => snapshot.member(name),
+    }
 }
 
 /// Returns the instances grouped by service. If `name` is given, only that service is included.
@@ -142,10 +160,9 @@ pub(crate) fn locality_keys(snapshot: &Snapshot) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use chisme::internal::MemberExt;
+    use chisme::internal::{Record, Retention};
+    use chisme::test_util::{MemberFixture, SnapshotFixture};
     use chisme::{Member, MemberState, NodeState, Service, ServiceStatus};
-    use chisme_proto::Record;
-    use chisme_proto::selection::Retention;
 
     use super::*;
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use chisme::internal::{ClusterExt, MemberExt, SnapshotExt};
+use chisme::internal::{ClusterExt, SnapshotExt};
 use chisme::{Cluster, Instance, Member, Snapshot};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
@@ -158,8 +158,8 @@ impl Tracker {
 
     /// Returns how long it is until the node replaces `snapshot` without an event.
     fn time_until_expiry(&self, snapshot: &Snapshot) -> Option<Duration> {
-        let now = self.cluster.now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Some(snapshot.expires()?.saturating_sub(now))
+        let now = self.cluster.connectivity().now.duration_since(UNIX_EPOCH).unwrap_or_default();
+        Some(snapshot.retained().expires?.saturating_sub(now))
     }
 
     /// Reads the current view, and ends the versions of the scopes that have changed. The lock on
@@ -214,20 +214,17 @@ impl Scope {
     fn has_same_instances(&self, old: &Snapshot, new: &Snapshot) -> bool {
         match self {
             Self::Service(name) => {
-                let retained = old.retained_instances(name);
-                if !retained.is_empty() && !has_same_viewpoint(old, new) {
-                    return false;
-                }
-                are_same(retained, new.retained_instances(name))
-                    && are_same(old.all_instances(name), new.all_instances(name))
+                are_same(old.all_instances(name), new.all_instances(name))
+                    && has_same_departed(old, new, name)
             }
             Self::Services if !has_same_viewpoint(old, new) => false,
-            Self::Services if old.retained_members() != new.retained_members() => false,
+            Self::Services if old.retained().members != new.retained().members => false,
             Self::Services => {
-                let mut services = new.instances_by_service();
-                old.instances_by_service().count() == new.instances_by_service().count()
-                    && services
-                        .all(|(name, instances)| are_same(old.all_instances(name), instances))
+                let names = new.listed_services();
+                names == old.listed_services()
+                    && names
+                        .iter()
+                        .all(|name| are_same(old.all_instances(name), new.all_instances(name)))
             }
             Self::Members => false,
         }
@@ -257,8 +254,25 @@ fn has_same_locality(old: &Snapshot, new: &Snapshot) -> bool {
 
 /// Returns whether equal departed members are listed in the same way in both snapshots.
 fn has_same_viewpoint(old: &Snapshot, new: &Snapshot) -> bool {
-    let has_expired = old.expires().is_some_and(|expires| expires <= new.viewpoint().now);
-    !has_expired && old.viewpoint().isolation == new.viewpoint().isolation
+    let old = old.retained();
+    let new = new.retained();
+    let has_expired = old.expires.is_some_and(|expires| expires <= new.viewpoint.now);
+    !has_expired && old.viewpoint.isolation == new.viewpoint.isolation
+}
+
+/// Returns whether both snapshots list the same instances of a service on departed members.
+fn has_same_departed(old: &Snapshot, new: &Snapshot, service: &str) -> bool {
+    let departed = departed_instances(old, service);
+    are_same(&departed, &departed_instances(new, service))
+        && (departed.is_empty() || has_same_viewpoint(old, new))
+}
+
+fn departed_instances(snapshot: &Snapshot, service: &str) -> Vec<Instance> {
+    if snapshot.retained().members.is_empty() {
+        return Vec::new();
+    }
+    let listed = snapshot.listed_instances(service).into_iter();
+    listed.filter(|one| !one.member.state.is_up()).cloned().collect()
 }
 
 fn are_same(old: &[Instance], new: &[Instance]) -> bool {
@@ -269,32 +283,19 @@ fn are_same(old: &[Instance], new: &[Instance]) -> bool {
     if old.len() != new.len() {
         return false;
     }
-    let mut pairs = old.iter().zip(new);
-    pairs.all(|(old, new)| old.service == new.service && is_same_host(&old.member, &new.member))
+    old.iter().zip(new).all(|(old, new)| old == new && has_same_departure(&old.member, &new.member))
 }
 
-/// Compares everything about a member that affects an instance, which excludes its other services.
-/// This must cover all that an answer shows, or a shared answer would be stale.
-fn is_same_host(old: &Member, new: &Member) -> bool {
-    if std::ptr::eq(old, new) {
-        return true;
-    }
-    old.name == new.name
-        && old.state == new.state
-        && (old.state.is_up() || (old.since, &old.down_cause) == (new.since, &new.down_cause))
-        && old.is_in_doubt() == new.is_in_doubt()
-        && old.is_cut_off() == new.is_cut_off()
-        && old.is_on_this_host == new.is_on_this_host
-        && old.endpoints() == new.endpoints()
-        && old.service_ips().eq(new.service_ips())
-        && old.tags() == new.tags()
-        && old.maintenance() == new.maintenance()
+/// Compares what an answer shows of a member, although it does not make its instances differ.
+fn has_same_departure(old: &Member, new: &Member) -> bool {
+    old.state.is_up() || (old.since, &old.down_cause) == (new.since, &new.down_cause)
 }
 
 #[cfg(test)]
 mod tests {
+    use chisme::internal::Record;
+    use chisme::test_util::{MemberFixture, SnapshotFixture};
     use chisme::{MemberState, Service};
-    use chisme_proto::Record;
 
     use super::*;
 

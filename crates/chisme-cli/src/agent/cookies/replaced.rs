@@ -4,10 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use chisme::internal::ClusterExt;
+use chisme::internal::{ClusterExt, KeyRole};
 use chisme::keyring::{KeyId, MemberKeys};
 use chisme::{Cluster, DownReason, MemberState, NodeName, Snapshot, Stopped};
-use chisme_proto::KeyRole;
 use tokio::time::{Instant, sleep_until};
 
 use super::timing::{SWITCH_TIMEOUT, poll_interval};
@@ -280,7 +279,7 @@ mod tests {
     async fn member_that_has_never_reported_does_not_keep_the_cookie_valid() {
         let mut rollout = Rollout::begin().await;
         sleep(SWITCH_TIMEOUT).await;
-        let silent = chisme_proto::unanswered_keys(rollout.b.name().clone());
+        let silent = chisme::test_util::unanswered_keys(rollout.b.name().clone());
         rollout.replaced.handle_poll(vec![silent], &rollout.a).await.expect("the node runs");
         assert!(!rollout.accepts_old_after(0).await);
     }

@@ -5,7 +5,7 @@
 //! file is repaired.
 
 use chisme::Cookie;
-use chisme_proto::MAX_ACCEPTED_KEYS;
+use chisme::internal::MAX_ACCEPTED_KEYS;
 use chisme_terminal::UsageError;
 
 use crate::config::cookie::read::LoadedCookie;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme::Cluster;
-use chisme::internal::{ClusterExt, Resolver};
+use chisme::internal::Resolver;
 use chisme::seed::{SeedError, SeedFuture, SeedSource};
 use chisme_terminal::io_message;
 use tokio::io::{AsyncRead, AsyncReadExt, copy, sink};

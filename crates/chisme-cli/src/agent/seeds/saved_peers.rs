@@ -12,9 +12,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use chisme::internal::{ClusterExt, SeedOutcome, in_background};
+use chisme::internal::{ClusterExt, DEFAULT_FORGET_AFTER, SeedOutcome, in_background};
 use chisme::{Cluster, Member, MemberState, Snapshot};
-use chisme_proto::DEFAULT_FORGET_AFTER;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;

@@ -2,8 +2,7 @@
 //! from the current state, so they cannot go stale, and cost an idle agent nothing.
 
 use chisme::Cluster;
-use chisme::internal::MemberExt;
-use chisme_proto::Subject;
+use chisme::internal::{MemberExt, Subject};
 use metrics::{describe_gauge, gauge, with_local_recorder};
 
 use super::metrics::recorder;

@@ -186,7 +186,7 @@ fn describe_rejection(ip: IpAddr, reason: Rejection) -> String {
 
 #[cfg(test)]
 mod tests {
-    use chisme_proto::variants;
+    use chisme::test_util::variants;
 
     use super::*;
 

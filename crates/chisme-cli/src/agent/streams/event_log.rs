@@ -64,7 +64,7 @@ impl EventLog {
             }
         }
         for change in changes {
-            let addrs: Vec<String> = change.endpoints.iter().map(|addr| addr.to_string()).collect();
+            let addrs: Vec<String> = change.addrs.iter().map(|addr| addr.to_string()).collect();
             let peer = Some(change.peer.to_string());
             let mut line = self.line(at, change.event, peer, change.n, addrs.join(" "));
             line.down_cause = change.down_cause.as_ref().map(DownCause::from);
@@ -158,7 +158,7 @@ impl EventReader {
 
 #[cfg(test)]
 mod tests {
-    use chisme::internal::MemberExt;
+    use chisme::test_util::MemberFixture;
     use chisme::{Member, MemberState};
 
     use super::*;

@@ -4,11 +4,11 @@
 //! that snapshot, and ignores events that the snapshot already reflects.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
-use chisme::internal::MemberExt;
+use chisme::internal::{MemberExt, Record};
 use chisme::{DownCause, Event, Member, MemberState, NodeName, Reachability, Snapshot};
-use chisme_proto::{Endpoints, Record};
 
 use crate::api::events::{ChangeRow, EventKind};
 
@@ -24,8 +24,8 @@ pub(crate) struct MemberDiff {
 pub(crate) struct Change {
     pub(crate) event: EventKind,
     pub(crate) peer: NodeName,
-    /// The member's current or last known endpoints.
-    pub(crate) endpoints: Endpoints,
+    /// The member's current or last known addresses.
+    pub(crate) addrs: Vec<SocketAddr>,
     /// The cause, if the member is down.
     pub(crate) down_cause: Option<DownCause>,
     /// The details of an `Updated` event.
@@ -151,7 +151,7 @@ impl MemberDiff {
         Change {
             event,
             peer: member.name.clone(),
-            endpoints: member.endpoints(),
+            addrs: member.addrs().collect(),
             down_cause: member.down_cause.clone(),
             changes: Vec::new(),
             n: self.n(),
@@ -169,7 +169,7 @@ mod tests {
     use std::time::Duration;
 
     use chisme::DownReason;
-    use chisme::internal::SnapshotExt;
+    use chisme::test_util::{MemberFixture, SnapshotFixture};
 
     use super::*;
 
@@ -237,8 +237,10 @@ mod tests {
     #[test]
     fn down_has_its_cause_even_if_the_event_was_lost() {
         let mut down = member("a@x", 1, MemberState::Down);
-        down.down_cause =
-            Some(chisme_proto::variants::down_cause(DownReason::Frozen, Duration::from_secs(10)));
+        down.down_cause = Some(chisme::test_util::variants::down_cause(
+            DownReason::Frozen,
+            Duration::from_secs(10),
+        ));
         let snapshot = Snapshot::new(Member::started("me@x", 1), [down.clone()]);
         for event in [Event::Down(down.clone()), Event::Snapshot(Arc::new(snapshot))] {
             let mut view = MemberDiff::default();

@@ -1,8 +1,6 @@
 //! The JSON representation of why a member is down.
 
-use std::time::Duration;
-
-use chisme_proto::{DownReason, NodeName, ParseError};
+use chisme::NodeName;
 use serde::{Deserialize, Serialize};
 
 /// Why a member is down, and which node detected the failure.
@@ -22,22 +20,8 @@ pub(crate) struct DownCause {
     pub(crate) text: String,
 }
 
-impl DownCause {
-    /// Converts to the library's type. An unknown reason yields `None` rather than an error, so
-    /// that an older client can still list a newer agent's members.
-    pub(super) fn parse(&self) -> Result<Option<chisme_proto::DownCause>, ParseError> {
-        let Ok(reason) = self.reason.parse::<DownReason>() else { return Ok(None) };
-        let mut cause =
-            chisme_proto::variants::down_cause(reason, Duration::from_millis(self.silence_ms));
-        if let Some(reporter) = &self.reported_by {
-            cause.reported_by = Some(NodeName::parse(reporter)?);
-        }
-        Ok(Some(cause))
-    }
-}
-
-impl From<&chisme_proto::DownCause> for DownCause {
-    fn from(cause: &chisme_proto::DownCause) -> Self {
+impl From<&chisme::DownCause> for DownCause {
+    fn from(cause: &chisme::DownCause) -> Self {
         Self {
             reason: cause.reason.to_string(),
             silence_ms: u64::try_from(cause.silence.as_millis()).unwrap_or(u64::MAX),

@@ -6,18 +6,16 @@ mod down_cause;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use chisme::internal::{InstanceExt, MemberExt};
-use chisme_proto::selection::Reason;
-use chisme_proto::{
-    Location, MemberState, NodeAddresses, NodeName, Reachability, Record, RecordError,
-    ServiceStatus, Session, agent_details, agent_details_mut, location, with_location,
+use chisme::internal::{
+    Location, MemberExt, NodeAddresses, Reason, agent_details, is_loopback_address, location,
 };
+use chisme::{MemberState, Reachability, ServiceStatus};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::down_cause::DownCause;
+use super::formats::{as_text, timestamp};
 
 /// A cluster member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +25,8 @@ pub(crate) struct Member {
     pub(crate) name: String,
     /// `alive`, `suspect`, `down` or `left`.
     #[cfg_attr(test, schema(schema_with = schema::member_state))]
-    pub(crate) state: String,
+    #[serde(with = "as_text")]
+    pub(crate) state: MemberState,
     /// Whether the member is suspect while its host's kernel still responds, which means that its
     /// process is frozen.
     pub(crate) busy: bool,
@@ -56,8 +55,9 @@ pub(crate) struct Member {
     #[cfg_attr(test, schema(schema_with = schema::family))]
     pub(crate) family: String,
     /// When the member came up, went down or left (RFC 3339, UTC).
-    #[cfg_attr(test, schema(format = DateTime))]
-    pub(crate) since: String,
+    #[cfg_attr(test, schema(value_type = String, format = DateTime))]
+    #[serde(with = "timestamp")]
+    pub(crate) since: SystemTime,
     /// The member's session, in hexadecimal.
     pub(crate) session: String,
     /// Whether the member is the queried node.
@@ -108,7 +108,8 @@ pub(crate) struct Service {
     pub(crate) port: u16,
     /// `starting`, `running`, `draining`, `paused`, `failing` or `warning`.
     #[cfg_attr(test, schema(schema_with = schema::service_status))]
-    pub(crate) status: String,
+    #[serde(with = "as_text")]
+    pub(crate) status: ServiceStatus,
     /// Whether the service is slow to answer its health check. It then gets requests only if most
     /// instances are slow. Present only if true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -151,17 +152,12 @@ pub(crate) struct Instance {
     pub(crate) member: Member,
 }
 
-/// A field has an invalid value. The message names the field.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct InvalidField(String);
-
 impl Member {
     /// Converts a member, omitting its tags and services.
     fn without_record(member: &chisme::Member) -> Self {
         Self {
             name: member.name.to_string(),
-            state: member.state.to_string(),
+            state: member.state,
             busy: member.is_busy,
             forgotten: member.is_forgotten,
             down_cause: member.down_cause.as_ref().map(DownCause::from),
@@ -170,9 +166,9 @@ impl Member {
                 Reachability::Reachable => None,
                 other => Some(other.to_string()),
             },
-            host_ip: member.host_ip(),
-            family: member.family().to_owned(),
-            since: humantime::format_rfc3339_millis(member.since).to_string(),
+            host_ip: member.service_ips().find(|&ip| member.addrs().all(|addr| addr.ip() != ip)),
+            family: family(member).to_owned(),
+            since: member.since,
             session: member.session.to_string(),
             local: member.is_local,
             same_host: member.is_on_this_host && !member.is_local,
@@ -182,6 +178,15 @@ impl Member {
             tags: BTreeMap::new(),
             services: Vec::new(),
         }
+    }
+}
+
+fn family(member: &chisme::Member) -> &'static str {
+    match (member.addr(), member.addrs().count()) {
+        (None, _) => "none",
+        (Some(SocketAddr::V4(_)), 1) => "ipv4",
+        (Some(SocketAddr::V6(_)), 1) => "ipv6",
+        _ => "dual",
     }
 }
 
@@ -204,57 +209,8 @@ impl From<chisme::Member> for Member {
     }
 }
 
-impl TryFrom<Member> for chisme::Member {
-    type Error = InvalidField;
-
-    fn try_from(json: Member) -> Result<Self, InvalidField> {
-        let name = NodeName::parse(&json.name).map_err(|error| invalid("name", error))?;
-        let state: MemberState = json.state.parse().map_err(|error| invalid("state", error))?;
-        let since: SystemTime =
-            humantime::parse_rfc3339(&json.since).map_err(|error| invalid("since", error))?;
-        let session = u64::from_str_radix(&json.session, 16).map_err(|e| invalid("session", e))?;
-        let down_cause = match &json.down_cause {
-            Some(cause) => cause.parse().map_err(|error| invalid("down_cause", error))?,
-            None => None,
-        };
-        let reachability = match &json.reachability {
-            Some(text) => text.parse().map_err(|error| invalid("reachability", error))?,
-            None => Reachability::Reachable,
-        };
-        let mut record = Record::default().with_tags((&json.tags).into());
-        record.maintenance = json.maintenance;
-        for service in json.services {
-            record = record.with_service(service.try_into().map_err(|e| invalid("services", e))?);
-        }
-        let mut member = Self::started(name.as_str(), 0);
-        member.session = Session::from_u64(session);
-        member.since = since;
-        member.state = state;
-        member.reachability = reachability;
-        member.is_busy = json.busy;
-        member.is_forgotten = json.forgotten;
-        member.down_cause = down_cause;
-        member.is_local = json.local;
-        member.is_on_this_host = json.local || json.same_host;
-        member.is_record_known = !json.record_unknown;
-        member.set_record(Arc::new(record));
-        member.set_host_ip(json.host_ip);
-        if let Some(rtt) = json.rtt_us {
-            member.set_rtt(Duration::from_micros(rtt));
-        }
-        for addr in json.addrs {
-            member = member.with_addr(addr);
-        }
-        Ok(member)
-    }
-}
-
-fn invalid(field: &str, error: impl std::fmt::Display) -> InvalidField {
-    InvalidField(format!("member {field}: {error}"))
-}
-
-impl From<&chisme_proto::Service> for Service {
-    fn from(service: &chisme_proto::Service) -> Self {
+impl From<&chisme::Service> for Service {
+    fn from(service: &chisme::Service) -> Self {
         Self {
             name: service.name().to_owned(),
             id: service.id().to_owned(),
@@ -266,7 +222,7 @@ impl From<&chisme_proto::Service> for Service {
             tags: service.tags().to_vec(),
             version: service.version().unwrap_or_default().to_owned(),
             port: service.port(),
-            status: service.status().to_string(),
+            status: service.status(),
             slow: service.is_slow(),
             reason: service.reason().map(str::to_owned),
             weight: service.weight(),
@@ -276,27 +232,10 @@ impl From<&chisme_proto::Service> for Service {
     }
 }
 
-impl TryFrom<Service> for chisme_proto::Service {
-    type Error = RecordError;
-
-    /// Fails if the status is not valid.
-    fn try_from(json: Service) -> Result<Self, RecordError> {
-        let mut service = Self::new(&json.name, json.port)
-            .with_id(&json.id)
-            .with_version(&json.version)
-            .with_status(json.status.parse().map_err(RecordError::Status)?)
-            .with_weight(json.weight)
-            .with_address(&json.address)
-            .with_tags(json.tags);
-        service.metadata_mut().extend(json.metadata);
-        if let Some(Ok(addresses)) = json.node_addresses.map(|text| text.parse()) {
-            service = with_location(service, Location::Node(addresses));
-        }
-        let details = agent_details_mut(&mut service);
-        details.reason = json.reason.map(String::into_boxed_str);
-        details.is_unchecked = json.unchecked;
-        details.is_slow = json.slow;
-        Ok(service)
+impl Service {
+    /// Returns whether the service has this name. Case does not matter, as in DNS.
+    pub(crate) fn has_name(&self, name: &str) -> bool {
+        self.name.eq_ignore_ascii_case(name)
     }
 }
 
@@ -306,11 +245,16 @@ impl Instance {
         let mut json = Self::from(instance);
         json.withheld = reason.map(|reason| reason.to_string());
         if reason == Some(Reason::Down) {
-            json.service.status = ServiceStatus::Failing.to_string();
+            json.service.status = ServiceStatus::Failing;
             json.service.slow = false;
             json.service.reason.clone_from(&json.withheld);
         }
         json
+    }
+
+    /// Returns whether the service has a loopback address on another host.
+    pub(crate) fn is_out_of_reach(&self) -> bool {
+        !self.local && !self.member.same_host && is_loopback_address(&self.service.address)
     }
 }
 
@@ -324,16 +268,6 @@ impl From<chisme::Instance> for Instance {
             service: Service::from(&*instance.service),
             member: Member::without_record(&instance.member),
         }
-    }
-}
-
-impl TryFrom<Instance> for chisme::Instance {
-    type Error = InvalidField;
-
-    fn try_from(json: Instance) -> Result<Self, InvalidField> {
-        let service = chisme::Service::try_from(json.service);
-        let service = service.map_err(|error: RecordError| InvalidField(error.to_string()))?;
-        Ok(Self::new(chisme::Member::try_from(json.member)?, service))
     }
 }
 
@@ -365,14 +299,19 @@ mod schema {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use chisme::internal::Record;
+    use chisme::test_util::{MemberFixture, variants};
+
     use super::*;
 
     fn to_json(member: &chisme::Member) -> String {
         serde_json::to_string(&Member::from(member.clone())).expect("serialize")
     }
 
-    fn parse(json: &str) -> Result<chisme::Member, InvalidField> {
-        serde_json::from_str::<Member>(json).expect("well-formed").try_into()
+    fn parse(json: &str) -> Member {
+        serde_json::from_str(json).expect("valid")
     }
 
     #[test]
@@ -380,8 +319,8 @@ mod tests {
         let mut member = chisme::Member::started("n1@host", 1_795_132_800_000);
         member = member.with_addr(([10, 0, 0, 7], 4747).into());
         let record = Record::default().with_tags([("zone".to_owned(), "eu-1".to_owned())].into());
-        let billing = chisme_proto::Service::new("billing", 80).with_weight(3);
-        member.set_record(Arc::new(record.with_service(billing.clone())));
+        let billing = chisme::Service::new("billing", 80).with_weight(3);
+        member.set_record(record.with_service(billing.clone()).into());
         let json = to_json(&member);
         assert_eq!(
             json,
@@ -392,18 +331,15 @@ mod tests {
                 + r#""tags":{"zone":"eu-1"},"services":[{"name":"billing","id":"billing","tags":[],"version":"","port":80,"#
                 + r#""status":"running","weight":3,"metadata":{}}]}"#
         );
-        assert_eq!(parse(&json).expect("valid"), member);
-        // Clear the record, because an instance's JSON omits the member's tags and services.
-        member.set_record(Arc::default());
-        let instance = chisme::Instance::new(member, billing);
-        let json = Instance::from(instance.clone());
-        assert_eq!(chisme::Instance::try_from(json).expect("valid"), instance);
+        assert_eq!(parse(&json), member.clone().into());
+        let instance = Instance::from(chisme::Instance::new(member, billing));
+        let json = serde_json::to_string(&instance).expect("serialize");
+        assert_eq!(serde_json::from_str::<Instance>(&json).expect("valid"), instance);
     }
 
     #[test]
     fn down_cause_round_trips_through_json() {
-        let mut cause =
-            chisme_proto::variants::down_cause(chisme::DownReason::Frozen, Duration::from_secs(10));
+        let mut cause = variants::down_cause(chisme::DownReason::Frozen, Duration::from_secs(10));
         cause.reported_by = Some("n2@host".parse().expect("valid"));
         let mut member = chisme::Member::started("n1@host", 1);
         member.state = MemberState::Down;
@@ -411,18 +347,16 @@ mod tests {
         let json = to_json(&member);
         let expected = r#""down_cause":{"reason":"frozen","silence_ms":10000,"reported_by":"n2@host","text":""#;
         assert!(json.contains(expected), "{json}");
-        assert_eq!(parse(&json).expect("valid"), member);
-        // An unknown reason from a newer version is dropped instead of failing the parse.
-        let later = json.replace("frozen", "melted");
-        member.down_cause = None;
-        assert_eq!(parse(&later).expect("valid"), member);
+        assert_eq!(parse(&json), member.into());
+        // An older client can show a reason that a newer agent has added.
+        let later = parse(&json.replace("frozen", "melted"));
+        assert_eq!(later.down_cause.expect("a cause").reason, "melted");
     }
 
     #[test]
-    fn error_names_the_invalid_field() {
-        let member = chisme::Member::started("n1@host", 1);
-        let json = to_json(&member);
-        let error = parse(&json.replace("alive", "ill"));
-        assert!(error.expect_err("no such state").to_string().contains("member state"));
+    fn error_names_the_invalid_value() {
+        let json = to_json(&chisme::Member::started("n1@host", 1)).replace("alive", "ill");
+        let error = serde_json::from_str::<Member>(&json).expect_err("no such state");
+        assert!(error.to_string().contains(r#""ill" is not one of alive"#), "{error}");
     }
 }

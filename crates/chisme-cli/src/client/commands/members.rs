@@ -7,7 +7,6 @@ use anyhow::Context;
 use chisme::MemberState;
 use chisme_terminal::{complain, out, stdout_has_colours};
 
-use crate::api::json;
 use crate::client::connection::{Client, ClientError};
 use crate::client::tables::{Tags, member_table};
 use crate::config::flags::MembersArgs;
@@ -16,13 +15,12 @@ use crate::config::flags::MembersArgs;
 pub(crate) async fn members(agent: &Client, args: &MembersArgs) -> anyhow::Result<ExitCode> {
     let mut members = agent.members().await?;
     for (key, value) in &args.tag {
-        members.retain(|member| member.tag(key) == Some(value));
+        members.retain(|member| member.tags.get(key) == Some(value));
     }
     if members.is_empty() {
         complain("no member has these tags: see `chisme members --show-tags`");
     }
     if args.json {
-        let members: Vec<_> = members.into_iter().map(json::Member::from).collect();
         out(&format!("{}\n", serde_json::to_string(&members)?))?;
         return Ok(ExitCode::SUCCESS);
     }
@@ -70,7 +68,7 @@ pub(crate) async fn forget_all(agent: &Client, down_for: Duration) -> anyhow::Re
             kept += 1;
             continue;
         }
-        match agent.forget(member.name.as_str()).await {
+        match agent.forget(&member.name).await {
             Ok(()) => out(&format!("{}\n", member.name))?,
             // The member has returned or expired in the meantime.
             Err(ClientError::NotFound(_)) => {}
@@ -89,7 +87,7 @@ pub(crate) async fn forget_all(agent: &Client, down_for: Duration) -> anyhow::Re
 /// clock if the system clock is stepped.
 pub(super) async fn agent_time(client: &Client, uptime_s: u64) -> anyhow::Result<SystemTime> {
     let members = client.members().await?;
-    let local = members.iter().find(|member| member.is_local);
+    let local = members.iter().find(|member| member.local);
     let started = local.context("the agent does not list itself")?.since;
     Ok(started + Duration::from_secs(uptime_s))
 }

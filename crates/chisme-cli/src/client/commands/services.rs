@@ -4,17 +4,16 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
-use chisme::{Instance, shutdown_signal};
-use chisme_proto::has_loopback_address;
+use chisme::internal::is_loopback_address;
+use chisme::shutdown_signal;
 use chisme_terminal::{UsageError, complain, out, out_line, stdout_has_colours};
 
-use crate::api::json;
+use crate::api::json::Instance;
 use crate::api::services::ServiceSpec;
 use crate::client::connection::{
     AGENT_STOPPED, Client, ClientError, MAX_WAIT_TIMEOUT, next_events,
 };
 use crate::client::lease::{LEASE_TTL, Registration, validate};
-use crate::client::requests::ServiceRow;
 use crate::client::stdio::stdout_closed;
 use crate::client::tables::service_table;
 use crate::config::flags::{RegisterArgs, Target};
@@ -30,9 +29,9 @@ const MAX_TYPING_ERRORS: usize = 2;
 /// Runs `chisme services`.
 pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
     let rows = agent.services().await?;
-    print_rows(&rows, json)?;
+    print(&rows, json)?;
     if !json {
-        for note in dns::notes(rows.iter().map(|row| row.instance.service.name())) {
+        for note in dns::notes(rows.iter().map(|row| row.service.name.as_str())) {
             out_line(&note)?;
         }
     }
@@ -51,10 +50,9 @@ pub(crate) async fn register(args: &RegisterArgs, target: &Target) -> anyhow::Re
     let spec = ServiceSpec { ttl, checks: args.check.plans(), ..ServiceSpec::of(&service) };
     let registration = Registration::new(service.id(), &spec, target);
     let registered = registration.renew().await?;
-    if has_loopback_address(&service) {
+    if let Some(address) = service.address().filter(|address| is_loopback_address(address)) {
         notice(&format!(
-            "note: {} is a loopback address, so the service is offered only on this host",
-            service.address().unwrap_or_default()
+            "note: {address} is a loopback address, so the service is offered only on this host"
         ));
     }
     if args.hold {
@@ -79,15 +77,15 @@ pub(crate) async fn instances(agent: &Client, name: &str, json: bool) -> anyhow:
 }
 
 /// Tells an outage from a name that no member has registered.
-fn explain_absence(name: &str, rows: &[ServiceRow]) -> String {
-    let services = rows.iter().map(|row| &row.instance.service);
+fn explain_absence(name: &str, rows: &[Instance]) -> String {
+    let services = rows.iter().map(|row| &row.service);
     let listed = services.clone().filter(|service| service.has_name(name)).count();
     if listed > 0 {
         return format!(
             "no instance of {name} is available, of {listed} registered: `chisme services` says why"
         );
     }
-    let mut names = services.map(|service| service.name());
+    let mut names = services.map(|service| &service.name);
     match names.find(|known| strsim::damerau_levenshtein(known, name) <= MAX_TYPING_ERRORS) {
         Some(similar) => format!("no service is registered as {name}: did you mean {similar}?"),
         None => format!("no service is registered as {name}: `chisme services` lists all"),
@@ -127,30 +125,20 @@ async fn follow(agent: &Client, name: &str, json: bool) -> anyhow::Result<()> {
         let has_departed = instances.iter().any(|instance| !instance.member.state.is_up());
         timeout = if has_departed { EXPIRY_POLL_INTERVAL } else { MAX_WAIT_TIMEOUT };
         // Sort the instances so that the agent's random ordering is not mistaken for a change.
-        instances.sort_by_key(|instance| {
-            let member = &instance.member;
-            (!member.is_local, member.name.clone(), instance.service.id().to_owned())
-        });
-        if printed.as_ref() != Some(&instances) {
+        instances.sort_by_key(|one| (!one.local, one.node.clone(), one.service.id.clone()));
+        let mut compared = instances.clone();
+        // A new round-trip time is no change either.
+        compared.iter_mut().for_each(|one| one.member.rtt_us = None);
+        if printed.as_ref() != Some(&compared) {
             print(&instances, json)?;
-            printed = Some(instances);
+            printed = Some(compared);
         }
     }
     bail!(AGENT_STOPPED)
 }
 
-fn print(instances: &[Instance], json: bool) -> anyhow::Result<()> {
-    let rows: Vec<_> = instances.iter().cloned().map(ServiceRow::from).collect();
-    print_rows(&rows, json)
-}
-
-fn print_rows(rows: &[ServiceRow], json: bool) -> anyhow::Result<()> {
-    if !json {
-        return out(&format!("{}\n", service_table(rows, stdout_has_colours())));
-    }
-    let mut list = Vec::new();
-    for ServiceRow { instance, withheld } in rows {
-        list.push(json::Instance { withheld: withheld.clone(), ..instance.clone().into() });
-    }
-    out(&format!("{}\n", serde_json::to_string(&list)?))
+fn print(rows: &[Instance], json: bool) -> anyhow::Result<()> {
+    let text =
+        if json { serde_json::to_string(rows)? } else { service_table(rows, stdout_has_colours()) };
+    out(&format!("{text}\n"))
 }

@@ -3,10 +3,10 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chisme::Service;
 use chisme_terminal::complain;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::api::json::Service;
 use crate::client::connection::{Client, MAX_WAIT_TIMEOUT, find_agent};
 use crate::config::flags::{Target, WaitArgs};
 
@@ -47,11 +47,11 @@ async fn missing(args: &WaitArgs, target: &Target) -> anyhow::Result<Vec<String>
     if up < args.members {
         missing.push(format!("{up} of {} members are up", args.members));
     }
-    let Some(this_node) = members.iter().find(|member| member.is_local) else {
+    let Some(this_node) = members.iter().find(|member| member.local) else {
         anyhow::bail!("the agent does not list itself as a member");
     };
     for name in &args.service {
-        let own: Vec<_> = this_node.services().filter(|one| one.has_name(name)).collect();
+        let own: Vec<_> = this_node.services.iter().filter(|one| one.has_name(name)).collect();
         let own = without_crashed(own, &agent).await?;
         if !own.is_empty() {
             missing.extend(own.into_iter().filter_map(why_not_running));
@@ -71,8 +71,8 @@ async fn without_crashed<'a>(
 ) -> anyhow::Result<Vec<&'a Service>> {
     let mut others = Vec::new();
     for &service in &own {
-        let is_running = service.status().accepts_requests();
-        if is_running || !agent.service_health(service.id(), None).await?.has_crashed {
+        let is_running = service.status.accepts_requests();
+        if is_running || !agent.service_health(&service.id, None).await?.has_crashed {
             others.push(service);
         }
     }
@@ -80,14 +80,14 @@ async fn without_crashed<'a>(
 }
 
 fn why_not_running(service: &Service) -> Option<String> {
-    if service.weight() == 0 {
-        return Some(format!("{} has the weight 0 on this node", service.id()));
+    if service.weight == 0 {
+        return Some(format!("{} has the weight 0 on this node", service.id));
     }
-    if service.status().accepts_requests() {
+    if service.status.accepts_requests() {
         return None;
     }
-    let problem = format!("{} is {} on this node", service.id(), service.status());
-    match service.reason() {
+    let problem = format!("{} is {} on this node", service.id, service.status);
+    match &service.reason {
         Some(reason) => Some(format!("{problem} ({reason})")),
         None => Some(problem),
     }

@@ -6,17 +6,17 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::bail;
-use chisme::{Member, MemberState};
+use chisme::MemberState;
 use chisme_terminal::{UsageError, escape_controls, out, stdout_has_colours, stdout_is_live};
 use console::Term;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use tokio::sync::oneshot;
 
 use crate::api::events::EventLine;
+use crate::api::json::{Instance, Member};
 use crate::api::status::StatusReport;
 use crate::client::colours;
 use crate::client::connection::{AGENT_STOPPED, Client, ClientError, next_events};
-use crate::client::requests::ServiceRow;
 use crate::client::tables::{Tags, age, member_table, service_table};
 use crate::process::signals::interrupted;
 
@@ -40,7 +40,7 @@ const END_FRAME: &str = "\x1b[?7h";
 struct Frame {
     status: StatusReport,
     members: Vec<Member>,
-    services: Vec<ServiceRow>,
+    services: Vec<Instance>,
 }
 
 /// Runs `chisme watch`.

@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 use chisme::Cookie;
-use chisme_proto::ClusterName;
+use chisme::internal::ClusterName;
 use chisme_terminal::io_message;
 
 use super::read::read_text;

@@ -1,11 +1,12 @@
 //! Defines the agent's settings: the flags of `chisme agent` and `chisme check`.
 
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use chisme::internal::ClusterName;
 use chisme::{IpNet, NodeName};
-use chisme_proto::{ClusterName, VersionRange};
 use clap::{Arg, ArgAction, Args, ValueEnum};
 use tracing_subscriber::filter::Targets;
 
@@ -238,7 +239,7 @@ pub(crate) struct AgentArgs {
     // For tests
     /// The protocol versions that the agent speaks: 2 or 2-3.
     #[arg(long, value_name = "VERSIONS", value_parser = values::versions, hide = true)]
-    pub(crate) test_protocol: Option<VersionRange>,
+    pub(crate) test_protocol: Option<RangeInclusive<u8>>,
 }
 
 /// The settings that a reload applies. Changing any other setting requires a restart.

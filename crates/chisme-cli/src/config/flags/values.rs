@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use chisme::internal::{DEFAULT_DNS_PORT, DEFAULT_HTTP_PORT, ParseSeedError, Seed};
+use chisme::internal::{
+    DEFAULT_DNS_PORT, DEFAULT_HTTP_PORT, Detector, ParseSeedError, Record, RecordError, Seed,
+};
 use chisme::{IpNet, Service};
-use chisme_proto::{Detector, Record, RecordError, VersionRange, variants};
 use chisme_terminal::UsageError;
 use chisme_terminal::parse_duration;
 
@@ -94,7 +96,7 @@ pub(super) fn max_candidates(text: &str) -> Result<usize, String> {
 
 /// Parses the lease time of a job.
 pub(super) fn lease(text: &str) -> Result<Duration, String> {
-    let lease = parse_duration(text).ok().and_then(chisme_proto::LeaseTime::new);
+    let lease = parse_duration(text).ok().and_then(chisme::internal::LeaseTime::new);
     Ok(lease.ok_or("expected a duration from 1s to 60s")?.length())
 }
 
@@ -131,10 +133,10 @@ pub(super) fn count(text: &str) -> Result<usize, String> {
 }
 
 /// Parses a range of protocol versions: `2` or `2-3`.
-pub(super) fn versions(text: &str) -> Result<VersionRange, String> {
+pub(super) fn versions(text: &str) -> Result<RangeInclusive<u8>, String> {
     let (min, max) = text.split_once('-').unwrap_or((text, text));
     match (min.parse(), max.parse()) {
-        (Ok(min), Ok(max)) if min <= max => Ok(variants::version_range(min, max)),
+        (Ok(min), Ok(max)) if min <= max => Ok(min..=max),
         _ => Err("expected a version or a range, as in 2 or 2-3".to_owned()),
     }
 }
@@ -222,8 +224,8 @@ mod tests {
 
     #[test]
     fn parses_single_version_or_range() {
-        assert_eq!(versions("2"), Ok(variants::version_range(2, 2)));
-        assert_eq!(versions("2-3"), Ok(variants::version_range(2, 3)));
+        assert_eq!(versions("2"), Ok(2..=2));
+        assert_eq!(versions("2-3"), Ok(2..=3));
         for wrong in ["3-2", "x", "300", ""] {
             assert!(versions(wrong).is_err(), "{wrong}");
         }

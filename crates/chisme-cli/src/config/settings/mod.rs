@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chisme::NodeName;
-use chisme_proto::{MAX_SEEDS, Record};
+use chisme::internal::{MAX_SEEDS, Record};
 use chisme_terminal::UsageError;
 use clap::{ArgMatches, FromArgMatches};
 
@@ -31,7 +31,7 @@ use crate::api::services::ServiceSpec;
 
 /// The maximum number of `--accept-cookie-file` entries. The key ring cannot hold more accepted
 /// keys than this.
-const MAX_ACCEPTED_COOKIES: usize = chisme_proto::MAX_ACCEPTED_KEYS;
+const MAX_ACCEPTED_COOKIES: usize = chisme::internal::MAX_ACCEPTED_KEYS;
 
 /// An agent's merged and validated settings.
 pub(crate) struct Settings {
@@ -89,7 +89,7 @@ impl Settings {
             let dns = sources.origin("dns");
             return Err(UsageError::new(format!("{http} and {dns} cannot have the same address")));
         }
-        let Ok(detector) = chisme_proto::Detector::new(args.down_after, args.max_freeze) else {
+        let Ok(detector) = chisme::internal::Detector::new(args.down_after, args.max_freeze) else {
             let time = args.max_freeze.unwrap_or_default();
             return Err(UsageError::new(format!(
                 "{}: \"{time:?}\" is out of range: expected a duration from {:?} (--down-after) to 1h",

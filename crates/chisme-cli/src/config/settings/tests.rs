@@ -3,7 +3,7 @@
 
 use std::io::Write;
 
-use chisme_proto::Detector;
+use chisme::internal::Detector;
 
 use super::*;
 use crate::config::seed_setting::names;

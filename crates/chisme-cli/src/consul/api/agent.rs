@@ -8,7 +8,6 @@ use axum::extract::{Extension, Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use chisme::Instance;
-use chisme::internal::InstanceExt;
 use serde::Deserialize;
 use serde_json::Value;
 

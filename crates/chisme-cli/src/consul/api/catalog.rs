@@ -5,16 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use chisme::internal::{InstanceExt, MemberExt, SnapshotExt};
+use chisme::internal::{MemberExt, Presence, SnapshotExt};
 use chisme::{Instance, Member, Snapshot};
-use chisme_proto::selection::Presence;
 use serde_json::json;
 
 use super::blocking_query::{BlockingQuery, index_of};
 use super::parameters::{ConsulQuery, nodes_named};
 use super::rows::{CatalogRow, NodeRow, ServiceRow};
-use crate::agent::catalog;
 use crate::agent::catalog::versions::{Scope, View};
+use crate::agent::catalog::{self, listed_member, listed_members};
 use crate::api::service_tags::tags;
 use crate::http::extract::HandlerState;
 use crate::http::json_list::LazyJson;
@@ -90,13 +89,13 @@ fn node_rows(view: &View, request: &BlockingQuery) -> LazyJson {
     let names = members.iter().map(|member| member.name.clone()).collect();
     let cluster_name = request.agent.cluster_name.clone();
     LazyJson::list(view.snapshot(), names, move |snapshot, name| {
-        Some(NodeRow::new(snapshot.listed_member(&name)?, &cluster_name))
+        Some(NodeRow::new(listed_member(snapshot, &name)?, &cluster_name))
     })
 }
 
 /// Returns the selected members, in the order of the response.
 fn selected_nodes<'a>(snapshot: &'a Snapshot, query: &ConsulQuery) -> Vec<&'a Member> {
-    let mut members = snapshot.listed_members();
+    let mut members = listed_members(snapshot);
     members.retain(|member| query.includes_member(member));
     if let Some(near) = query.near(snapshot) {
         members.sort_by_cached_key(|member| near.distance(member));

@@ -2,11 +2,9 @@
 
 use std::hash::{Hash, Hasher};
 
-use chisme::internal::{MemberExt, SnapshotExt};
+use chisme::internal::{MemberExt, Reason, SnapshotExt, agent_details, location};
 use chisme::select::Preference;
 use chisme::{Instance, ServiceStatus, Snapshot};
-use chisme_proto::selection::Reason;
-use chisme_proto::{agent_details, location};
 
 /// An instance in the catalog, in any status.
 #[derive(Clone, Copy, Debug)]
@@ -74,9 +72,9 @@ mod tests {
     use crate::agent::catalog::by_service;
     use std::time::Duration;
 
+    use chisme::internal::{Record, Retention};
+    use chisme::test_util::{MemberFixture, SnapshotFixture};
     use chisme::{Member, MemberState, NodeState, Service};
-    use chisme_proto::Record;
-    use chisme_proto::selection::Retention;
 
     use super::*;
 

@@ -8,16 +8,15 @@ use std::collections::BTreeSet;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
-use chisme::internal::SnapshotExt;
+use chisme::internal::Reason;
 use chisme::{Instance, Member, NodeName, Service, Snapshot};
-use chisme_proto::selection::Reason;
 
 use super::blocking_query::{BlockingQuery, index_of};
 use super::entries::Entry;
 use super::parameters::{ConsulQuery, nodes_named};
 use super::rows::{CheckRow, HealthRow, instance_health, serf_health};
-use crate::agent::catalog;
 use crate::agent::catalog::versions::{Scope, View};
+use crate::agent::catalog::{self, listed_member, listed_members};
 use crate::consul::check_status::CheckStatus;
 use crate::http::errors::problem;
 use crate::http::json_list::LazyJson;
@@ -164,7 +163,7 @@ impl Selected<'_> {
         LazyJson::list(view.snapshot(), keys, move |snapshot, key| {
             Some(match key {
                 CheckKey::Member(name) => {
-                    CheckRow::of_member(snapshot, snapshot.listed_member(&name)?)
+                    CheckRow::of_member(snapshot, listed_member(snapshot, &name)?)
                 }
                 CheckKey::Instance(instance, exclusion) => {
                     CheckRow::of_instance(&instance, exclusion)
@@ -254,7 +253,7 @@ impl Selection {
         }
         let mut members = match &self.node {
             Some(node) => nodes_named(node, snapshot),
-            None => snapshot.listed_members(),
+            None => listed_members(snapshot),
         };
         members.retain(|member| query.includes_member(member));
         members
@@ -298,9 +297,9 @@ impl Selection {
 
 #[cfg(test)]
 mod tests {
-    use chisme::internal::{MemberExt, SnapshotExt};
+    use chisme::internal::Record;
+    use chisme::test_util::{MemberFixture, SnapshotFixture};
     use chisme::{Member, MemberState};
-    use chisme_proto::Record;
 
     use super::*;
 

@@ -6,13 +6,12 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use chisme::internal::SnapshotExt;
 use chisme::select::Preference;
 use chisme::{Instance, Member, Snapshot};
 use chisme_terminal::parse_duration;
 
 use super::entries::{self, Entry};
-use crate::agent::catalog::{by_service, locality_keys};
+use crate::agent::catalog::{by_service, listed_members, locality_keys};
 use crate::api::member_names;
 use crate::api::service_tags::has_tag;
 use crate::dns::host_name;
@@ -147,7 +146,7 @@ impl ConsulQuery {
 
 /// Returns the members that a client means by a node name. A host name may stand for several.
 pub(super) fn nodes_named<'a>(text: &str, snapshot: &'a Snapshot) -> Vec<&'a Member> {
-    let mut members = snapshot.listed_members();
+    let mut members = listed_members(snapshot);
     let found = member_names::find(text, &members, |member| member.name.as_str());
     if !found.is_empty() {
         return found.into_iter().copied().collect();
@@ -194,10 +193,9 @@ impl FromRequestParts<HandlerState> for ConsulQuery {
 
 #[cfg(test)]
 mod tests {
-    use chisme::internal::{MemberExt, SnapshotExt};
+    use chisme::internal::{Reason, Record};
+    use chisme::test_util::{MemberFixture, SnapshotFixture};
     use chisme::{Reachability, Service, ServiceStatus};
-    use chisme_proto::Record;
-    use chisme_proto::selection::Reason;
 
     use super::*;
 

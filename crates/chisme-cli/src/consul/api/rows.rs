@@ -10,9 +10,8 @@
 
 use std::collections::BTreeMap;
 
-use chisme::internal::{MemberExt, SnapshotExt};
+use chisme::internal::{MemberExt, Presence, Reason, SnapshotExt};
 use chisme::{Instance, Member, MemberState, NodeName, Service, ServiceStatus, Snapshot};
-use chisme_proto::selection::{Presence, Reason};
 use serde::Serialize;
 
 use super::blocking_query::index_of;

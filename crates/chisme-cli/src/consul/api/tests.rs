@@ -11,11 +11,8 @@ use std::time::Duration;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
 use axum::{Extension, Router};
-use chisme::internal::BuilderExt;
-use chisme::internal::ClusterExt;
+use chisme::internal::{AgentSettings, ClusterExt, Record, Retention};
 use chisme::{Cluster, Service, ServiceStatus};
-use chisme_proto::selection::Retention;
-use chisme_proto::{Record, RecordEdit};
 use chisme_test::{Network, cookie};
 use futures_util::FutureExt;
 use proptest::prelude::{Just, ProptestConfig, Strategy, any};
@@ -149,11 +146,12 @@ fn api(agent: &Arc<AgentState>, reader: Reader) -> Router {
 
 async fn node(network: &Network, name: &str, host: &str) -> Cluster {
     let builder = Cluster::builder(format!("n@{name}")).cookie(cookie()).seed("a");
-    builder.retention(RETENTION).run_on(network.host(host)).start().await.expect("the node starts")
+    let settings = AgentSettings { retention: RETENTION, ..AgentSettings::default() };
+    settings.apply(builder).run_on(network.host(host)).start().await.expect("the node starts")
 }
 
 async fn publish(node: &Cluster, record: Record) {
-    let edited = node.edit_record(RecordEdit::Replace(record)).await;
+    let edited = node.replace_record(record).await;
     edited.expect("the node runs").expect("the record is valid");
 }
 
@@ -390,7 +388,7 @@ async fn compare_after(steps: Vec<(Step, u8)>) {
         match step {
             // A peer may be off, and a request may name a check that does not exist.
             Step::Publish(peer, record) => {
-                lab.peers[peer].edit_record(RecordEdit::Replace(record)).now_or_never();
+                lab.peers[peer].replace_record(record).now_or_never();
             }
             Step::Put(path, body) => _ = lab.try_put(&path, &body).await,
             Step::Partition(peers) => lab.network.partition(&["a"], peers),

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use chisme::PublishError;
-use chisme_proto::MAX_TOPIC_BYTES;
+use chisme::internal::MAX_TOPIC_BYTES;
 use tokio::time::timeout;
 
 use super::events::KEEP_ALIVE_INTERVAL;

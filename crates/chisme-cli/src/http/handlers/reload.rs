@@ -22,10 +22,10 @@ use crate::http::openapi::responses::{Forbidden, Unavailable};
 ))]
 pub(crate) async fn reload(State(shared): State<HandlerState>) -> Response {
     match shared.agent.reload.request().await {
-        Ok(Ok(reloaded)) => Json(reloaded).into_response(),
-        Ok(Err(error)) => {
+        Some(Ok(reloaded)) => Json(reloaded).into_response(),
+        Some(Err(error)) => {
             problem(StatusCode::CONFLICT, format!("the agent keeps its current settings: {error}"))
         }
-        Err(stopped) => problem(StatusCode::SERVICE_UNAVAILABLE, stopped.to_string()),
+        None => problem(StatusCode::SERVICE_UNAVAILABLE, "the agent is stopping"),
     }
 }

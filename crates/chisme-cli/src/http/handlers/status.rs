@@ -4,9 +4,8 @@ use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use chisme::internal::MemberExt;
+use chisme::internal::{MemberExt, Subject};
 use chisme::{Cluster, NodeState, Stopped};
-use chisme_proto::Subject;
 use tokio::task::JoinSet;
 
 use crate::agent::status::gauges;

@@ -7,7 +7,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use chisme::internal::{InstanceExt, MemberExt};
+use chisme::internal::MemberExt;
 use chisme::{Cluster, Instance, Service};
 use chisme_terminal::io_message;
 use tokio::net::TcpStream;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use chisme::internal::RecordError;
 use chisme::{Service, ServiceStatus};
-use chisme_proto::RecordError;
 use serde::{Deserialize, Serialize};
 
 use super::check::{CheckDefinition, Health};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use chisme::internal::Record;
 use chisme::{Service, ServiceStatus};
-use chisme_proto::Record;
 
 use super::change::{
     Change, ConfiguredService, MAX_CHECKS, NewCheck, OtherChecks, Refusal, Scope, StatusLifetime,

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use chisme::Service;
-use chisme_proto::{Location, NodeAddresses, location};
+use chisme::internal::{Location, NodeAddresses, location};
 
 use super::check::{Check, CheckDefinition, CheckKind, CheckResult, Health};
 use super::service::LocalService;

@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
+use chisme::internal::{MAX_REASON_BYTES, Record, agent_details_mut};
 use chisme::{MAX_RECORD_BYTES, Service, ServiceStatus};
-use chisme_proto::{MAX_REASON_BYTES, Record, agent_details_mut};
 
 use super::change::Scope;
 use super::check::{Check, CheckKind, Health};

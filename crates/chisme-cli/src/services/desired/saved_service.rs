@@ -1,7 +1,7 @@
 //! Serializes a service's definition for the state file, as `#[serde(with = "saved_service")]`.
 
 use chisme::Service;
-use chisme_proto::{Location, NodeAddresses, location, with_location};
+use chisme::internal::{Location, NodeAddresses, location, with_location};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::api::services::ServiceSpec;

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chisme::internal::{Location, location};
 use chisme::{Service, ServiceStatus};
-use chisme_proto::{Location, location};
 use serde::{Deserialize, Serialize};
 
 use super::change::{ConfiguredService, MAX_LEASES, Refusal, StatusLifetime};

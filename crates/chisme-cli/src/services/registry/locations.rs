@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use chisme::Cluster;
-use chisme_proto::Record;
+use chisme::internal::Record;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 

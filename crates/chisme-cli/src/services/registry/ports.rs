@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme::internal::{InstanceExt, MemberExt};
+use chisme::internal::MemberExt;
 use chisme::{Instance, Member, Service};
 use tokio::time::{Instant, sleep_until};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chisme::Cluster;
-use chisme_proto::Location;
+use chisme::internal::Location;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 

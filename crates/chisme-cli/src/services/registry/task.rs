@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use chisme::internal::ClusterExt;
 use chisme::{Cluster, Stopped};
-use chisme_proto::RecordEdit;
 use chisme_terminal::escape_controls;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -145,7 +144,7 @@ impl Task {
 
     async fn replace_record(&self, state: &DesiredState) -> Result<(), Refusal> {
         let record = self.locations.add_to(state.record());
-        match self.cluster.edit_record(RecordEdit::Replace(record)).await {
+        match self.cluster.replace_record(record).await {
             Ok(result) => result.map_err(Refusal::Record),
             Err(Stopped { .. }) => Err(Refusal::Leaving),
         }

@@ -17,7 +17,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use chisme::internal::platform::set_platform_hook;
+use chisme::test_util::set_platform_hook;
 use chisme_proto::Subject;
 use chisme_test::internal::HostId;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chisme::internal::platform::ReadRight;
+use chisme::test_util::ReadRight;
 use chisme_proto::{Right, Subject};
 use chisme_test::internal::HostId;
 

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::bail;
+use chisme::internal::{ClusterName, key_id};
 use chisme::keyring::KeyId;
-use chisme_proto::{ClusterName, KeyRing, StretchedCookie};
 use chisme_terminal::{complain, out};
 
 use super::roster::Roster;
@@ -57,7 +57,7 @@ pub(crate) async fn revoke_others(
 ) -> anyhow::Result<ExitCode> {
     let kept = new_from(keep)?;
     let cluster = ClusterName::parse(&client.status().await?.cluster)?;
-    let key = KeyRing::new(&StretchedCookie::stretch(&kept.cookie), &cluster).id().to_string();
+    let key = key_id(&kept.cookie, &cluster).to_string();
     let mut roster = Roster::read(client, without_missing).await?;
     roster.expect_all_up(client).await?;
     let before = client.keys().await?;

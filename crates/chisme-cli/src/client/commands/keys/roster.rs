@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use anyhow::bail;
-use chisme::{Member, MemberState};
+use chisme::MemberState;
 
+use crate::api::json::Member;
 use crate::api::keys::{MemberKeysRow, RESTART_TIME};
 use crate::api::member_names::names;
 use crate::client::commands::members::agent_time;
@@ -102,7 +103,7 @@ impl Roster {
     async fn refresh(&mut self, client: &Client) -> Result<Vec<String>, ClientError> {
         let mut absent = Vec::new();
         for member in client.members().await? {
-            let name = member.name.to_string();
+            let name = member.name.clone();
             if !self.is_expected(&member) {
                 self.expected.remove(&name);
                 continue;
@@ -119,7 +120,7 @@ impl Roster {
         if member.state != MemberState::Left {
             return true;
         }
-        !member.is_forgotten && member.since >= self.started - RESTART_TIME
+        !member.forgotten && member.since >= self.started - RESTART_TIME
     }
 }
 
@@ -127,7 +128,7 @@ impl Roster {
 mod tests {
     use std::time::Duration;
 
-    use chisme::internal::MemberExt;
+    use chisme::test_util::MemberFixture;
 
     use super::*;
 
@@ -140,7 +141,7 @@ mod tests {
             (MemberState::Left, 6_000, true),
             (MemberState::Down, 4_000, true),
         ] {
-            let mut member = Member::started("n2@host", since_millis);
+            let mut member = Member::from(chisme::Member::started("n2@host", since_millis));
             member.state = state;
             assert_eq!(roster.is_expected(&member), is_expected, "{state} at {since_millis} ms");
         }

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use chisme_proto::KeyRole;
+use chisme::internal::KeyRole;
 use chisme_terminal::{UsageError, complain, out};
 use tokio::time::{Instant, sleep, timeout_at};
 

@@ -29,7 +29,7 @@ pub(super) async fn report_absent_members(
     let mut away = Vec::new();
     for member in client.members().await? {
         if !member.state.is_up() {
-            away.push(member.name.to_string());
+            away.push(member.name);
         }
     }
     if !away.is_empty() {

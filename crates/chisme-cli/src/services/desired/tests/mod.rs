@@ -7,8 +7,8 @@ mod listeners;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chisme::internal::agent_details;
 use chisme::{MAX_RECORD_BYTES, Service, ServiceStatus};
-use chisme_proto::agent_details;
 use serde_json::{Value, json};
 
 use super::change::{
