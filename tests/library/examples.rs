@@ -1,5 +1,6 @@
 //! Runs the examples that need no sockets on the in-memory network, and checks their output.
 
+use std::assert_matches;
 use std::future::pending;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -103,7 +104,7 @@ async fn singleton_moves_to_the_majority() {
     sleep(secs(15)).await;
     assert!(outputs[old].last().ends_with("stops: it is not the leader any more"));
     let last_lines: Vec<String> = outputs.iter().filter_map(|output| output.take().pop()).collect();
-    assert!(matches!(&last_lines[..], [line] if token(line) > Some(old_token)), "{last_lines:?}");
+    assert_matches!(&last_lines[..], [line] if token(line) > Some(old_token));
 }
 
 /// Runs in real time because the seed source spawns a real process.

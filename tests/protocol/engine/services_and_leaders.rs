@@ -1,5 +1,7 @@
 //! The results say what faults do to a scenario's job and service.
 
+use std::assert_matches;
+
 use chisme_sim::outcome::{Answers, ImpactKind, JobFigures, Outcome, Verdict};
 use chisme_sim::{Live, Point, millis, run, secs, swarm};
 
@@ -91,7 +93,7 @@ fn slow_links_leave_the_job_without_a_leader_unless_the_lease_is_longer() {
     let slow = "expect.without_leader = '5s'
         fault = [{ for = '1m', link = { from = 'all', to = 'all', is = { latency = '1s' } } }]\n";
     let missed = outcome(JOB, slow);
-    assert!(matches!(missed.verdict, Verdict::Unexpected(_)), "{:?}", missed.verdict);
+    assert_matches!(missed.verdict, Verdict::Unexpected(_));
     assert!(missed.figures.job.is_some_and(|job| job.without_leader > 55.0));
     assert_eq!(job(&format!("{slow}config.lease = '10s'")).gaps, 0);
 }

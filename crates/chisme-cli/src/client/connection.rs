@@ -306,6 +306,8 @@ pub(super) fn usage_error(error: ClientError) -> anyhow::Error {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::UnixListener;
 
@@ -352,7 +354,7 @@ mod tests {
         let dir = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
         let answer = &["HTTP/1.1 200 OK\r\ncontent-length: 20\r\n\r\n", "[\"n2@a\""];
         let error = fake_agent(dir.path(), answer).nodes().await.expect_err("cut short");
-        assert!(matches!(error, ClientError::BadResponse(_)), "{error}");
+        assert_matches!(error, ClientError::BadResponse(_));
     }
 
     #[tokio::test]

@@ -263,7 +263,7 @@ async fn contacts_stay_in_use_after_failures() {
     server.stop().await;
     let (addrs, last) = resolve().await;
     assert_eq!(addrs, first);
-    assert!(matches!(last, SeedOutcome::Failed(_)), "{last:?}");
+    assert_matches!(last, SeedOutcome::Failed(_));
     server.serve().await;
     server.set("x.test.", [ip("10.0.0.9")]).await;
     assert_eq!(resolve().await, (vec!["10.0.0.9:4747".to_owned()], SeedOutcome::Found(1)));

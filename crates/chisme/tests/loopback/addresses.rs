@@ -1,5 +1,6 @@
 //! Tests binding and advertising IPv4 and IPv6 addresses.
 
+use std::assert_matches;
 use std::net::{SocketAddr, UdpSocket};
 
 use chisme::diagnostics::Warning;
@@ -100,7 +101,7 @@ async fn port_in_use_is_named_in_error() {
     let taken = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     let addr = taken.local_addr().expect("a local address");
     let error = node_at("a@h", addr).start().await.expect_err("the port is taken");
-    assert!(matches!(&error, StartError::Bind { addr: at, .. } if *at == addr), "{error:?}");
+    assert_matches!(&error, StartError::Bind { addr: at, .. } if *at == addr);
     assert!(error.to_string().contains(&addr.to_string()), "{error}");
 }
 
@@ -108,7 +109,7 @@ async fn port_in_use_is_named_in_error() {
 async fn second_bind_address_in_the_same_family_is_rejected() {
     let builder = node("a@h", "127.0.0.1").bind("127.0.0.2:0".parse().expect("an address"));
     let error = builder.start().await.expect_err("two of one family");
-    assert!(matches!(error, StartError::InvalidSetting(_)), "{error:?}");
+    assert_matches!(error, StartError::InvalidSetting(_));
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Tests that `?` converts each error into `chisme::Error`.
 
+use std::assert_matches;
 use std::error::Error as _;
 use std::net::UdpSocket;
 
@@ -15,7 +16,7 @@ async fn start_error_keeps_its_message_and_can_be_downcast() {
     assert_eq!(error.kind(), ErrorKind::System);
     assert!(error.to_string().contains(&addr.to_string()), "{error}");
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
-    assert!(matches!(inner, Some(StartError::Bind { .. })), "{inner:?}");
+    assert_matches!(inner, Some(StartError::Bind { .. }));
     assert!(error.source().is_none(), "a report would repeat the cause");
 
     let error = Error::from(Cluster::builder("a@h").start().await.expect_err("no cookie"));

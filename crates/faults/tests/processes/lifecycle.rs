@@ -1,5 +1,6 @@
 //! Tests that process faults reach all of the user's code, and that no panic goes unseen.
 
+use std::assert_matches;
 use std::cell::RefCell;
 use std::future::pending;
 use std::rc::Rc;
@@ -128,7 +129,7 @@ fn terminated_process_is_killed_without_a_handler_or_after_its_grace_period() {
         let _ignored = chisme::shutdown_signal();
         member(process, log).await
     });
-    assert!(matches!(&stubborn[..], [down] if down.starts_with("40 ")), "{stubborn:?}");
+    assert_matches!(&stubborn[..], [down] if down.starts_with("40 "));
 }
 
 #[test]

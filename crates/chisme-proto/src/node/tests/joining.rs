@@ -1,5 +1,7 @@
 //! Tests the join handshake, including a member that leaves right after joining.
 
+use std::assert_matches;
+
 use super::network::setup::{addr, millis, secs};
 use super::network::{Datagram, Network};
 use crate::wire::{Kind, envelope};
@@ -12,7 +14,7 @@ fn different_lowest_versions_are_refused() {
     net.start_with(2, |setup| setup.config.versions = VersionRange { min: 3, max: 4 });
     net.connect(2, 1);
     net.run_for(secs(6));
-    assert!(matches!(net.results[..], [ContactResult::Refused(_)]), "{:?}", net.results);
+    assert_matches!(net.results[..], [ContactResult::Refused(_)]);
     assert_eq!(net.node(1).members.up(), 0);
 }
 
@@ -43,7 +45,7 @@ fn connect_resumes_after_process_pause() {
     assert!(net.count_sent(Kind::Hello, 1, resumed) <= 2);
     net.start(2);
     net.run_for(secs(3));
-    assert!(matches!(net.results[..], [ContactResult::Joined(_)]), "{:?}", net.results);
+    assert_matches!(net.results[..], [ContactResult::Joined(_)]);
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn corrected_clock_frees_the_name() {
     net.restart(2);
     net.connect(2, 1);
     net.run_for(secs(6));
-    assert!(matches!(net.results[1..], [ContactResult::Joined(_)]), "{:?}", net.results);
+    assert_matches!(net.results[1..], [ContactResult::Joined(_)]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Records: encoding, limits and edits.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use proptest::collection::{btree_map, vec};
@@ -93,7 +94,7 @@ fn limit_errors_name_the_cause() {
 
     let many = (0..5).map(|n| (n.to_string(), "v".repeat(14_000))).collect();
     let error = Record::default().edited(RecordEdit::SetTags(many)).expect_err("too long");
-    assert!(matches!(error, RecordError::TooLarge { bytes } if bytes > 70_000), "{error}");
+    assert_matches!(error, RecordError::TooLarge { bytes } if bytes > 70_000);
     assert!(error.to_string().contains(&MAX_RECORD_BYTES.to_string()));
 }
 

@@ -40,11 +40,11 @@ pub(crate) fn allow_rebinding(listener: &Socket) -> io::Result<()> {
 /// Returns the time since an arbitrary starting point, including time spent suspended. All
 /// processes on a host see the same value.
 pub fn uptime() -> Duration {
-    // On macOS, `CLOCK_MONOTONIC` keeps running during suspend, unlike `std::time::Instant`.
-    #[cfg(not(any(target_os = "linux", target_os = "android")))]
-    const CLOCK: ClockId = ClockId::Monotonic;
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    const CLOCK: ClockId = ClockId::Boottime;
+    const CLOCK: ClockId = cfg_select! {
+        any(target_os = "linux", target_os = "android") => ClockId::Boottime,
+        // On macOS, `CLOCK_MONOTONIC` keeps running during suspend, unlike `std::time::Instant`.
+        _ => ClockId::Monotonic,
+    };
     Duration::try_from(clock_gettime(CLOCK)).expect("the clock is not negative")
 }
 
