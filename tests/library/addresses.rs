@@ -27,6 +27,7 @@ async fn seeds_of(node: &Cluster) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn new_seeds_replace_the_old_ones_except_for_files() {
     let network = Network::new(1);
+    let _unused = network.host("old");
     let a = start(unseeded(&network, "a").seed("old").seed_file("no-such-file")).await;
     let _b = start(unseeded(&network, "b")).await;
     sleep(secs(5)).await;

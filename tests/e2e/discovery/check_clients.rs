@@ -62,7 +62,7 @@ mod linux {
     use crate::harness::system::find_program;
     use crate::harness::{Dns, Net, Program, Run, temp_dir, until};
 
-    /// Serves HTTPS with the key and the certificate in `dir`, and returns the server with its port.
+    /// Serves HTTPS with the key and the certificate in `dir`, and returns the server and port.
     fn serve_tls(dir: &Path, name: &str) -> (Program, u16) {
         let mut command = Command::new(find_program(&["openssl"]));
         command.current_dir(dir).args(["s_server", "-www", "-accept", "127.0.0.1:0"]);

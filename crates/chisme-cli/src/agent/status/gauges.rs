@@ -5,7 +5,7 @@ use chisme::Cluster;
 use chisme::internal::{MemberExt, Subject};
 use metrics::{describe_gauge, gauge, with_local_recorder};
 
-use super::metrics::recorder;
+use super::metrics::{label, recorder};
 use crate::api::status::StatusReport;
 use crate::services::desired::state::DesiredState;
 
@@ -56,7 +56,7 @@ fn set_job_gauges(cluster: &Cluster) {
     }
     for job in cluster.jobs() {
         let Some(own) = candidacies.get(&Subject::Job(job.name.clone())) else { continue };
-        let labels = [("election", job.name)];
+        let labels = [("election", label(&job.name))];
         gauge!("chisme_job_leading", &labels).set(u8::from(own.term.is_some()));
         gauge!("chisme_job_spare_votes", &labels).set(job.voters as f64 - job.majority as f64);
     }

@@ -35,6 +35,11 @@ pub(crate) fn recorder() -> PrometheusRecorder {
     builder.expect("there are buckets").build_recorder()
 }
 
+/// Prepares a user's text for a label. The recorder takes a single backslash for an escape.
+pub(super) fn label(text: &str) -> String {
+    text.replace('\\', r"\\")
+}
+
 #[cfg(test)]
 mod tests {
     use metrics::{
@@ -49,7 +54,7 @@ mod tests {
         with_local_recorder(&all, || {
             describe_counter!("sent_total", "Datagrams sent");
             counter!("sent_total", "kind" => "ping").increment(2);
-            counter!("sent_total", "kind" => "a \"b\"\\\n").absolute(7);
+            counter!("sent_total", "kind" => label("a \"b\"\\\n")).absolute(7);
             counter!("sent_total", "kind" => "ping").increment(1);
             gauge!("members").set(2.5);
         });

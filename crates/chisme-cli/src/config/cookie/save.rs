@@ -20,8 +20,8 @@ use crate::runtime_dir::directory::RuntimeDir;
 /// Atomically replaces the file at `path` with one containing `cookie`. `known` is the cookie that
 /// the agent expects the old file to contain.
 fn replace(path: &Path, cookie: &Cookie, known: Option<&Cookie>) -> std::io::Result<()> {
-    // Several agents may save to this file at once.
-    replace_file(path, &format!("new-{}", std::process::id()), |file| {
+    // Several agents may save to this file at once, and no other user may guess the temporary name.
+    replace_file(path, &format!("{:016x}", rand::random::<u64>()), |file| {
         keep_owner(path, file)?;
         file.write_all(cookie.expose_secret())?;
         file.write_all(b"\n")?;

@@ -12,8 +12,8 @@ use super::{Target, distinct_id, id, weight};
 /// Targets with weight 0 are excluded. So are targets on suspected members, which may hang, unless
 /// they are the majority: the fault is then more likely this node's.
 ///
-/// Unlike [`best`](super::best), this keeps a target that only this node cannot reach, and ignores zones. All
-/// callers learn of a suspicion within moments, so they still agree about the owners.
+/// Unlike [`best`](super::best), this keeps a target that only this node cannot reach, and ignores
+/// zones. All callers learn of a suspicion within moments, so they still agree about the owners.
 pub fn eligible<T: Target>(targets: &[T]) -> Vec<&T> {
     let suspects = Suspects::among(targets);
     targets.iter().filter(|one| weight(one) > 0 && suspects.allow(one)).collect()
