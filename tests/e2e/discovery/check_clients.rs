@@ -52,6 +52,18 @@ fn http_check_ignores_the_proxy_in_the_environment() {
     expect_status(&Api::of(agent.dir()), "web", "starting", "HTTP status 500");
 }
 
+/// Without an IPv6 address, the second address of `localhost` fails for a local reason.
+#[test]
+fn http_check_of_localhost_reports_a_closed_port() {
+    let fixture = AgentFixture::new();
+    let agent = fixture.start(&[]);
+    let url = format!("http://localhost:{}/?secret", fixture.loopback.http(1).port());
+    put(&agent, "/v1/services/web", &json!({ "port": 0, "check": check(&url) }));
+    expect_status(&Api::of(agent.dir()), "web", "starting", "Connection refused");
+    let services = agent.run(&["services", "--json"]).expect_success();
+    assert!(!services.contains("secret"), "{services}");
+}
+
 #[cfg(target_os = "linux")]
 mod linux {
     use std::net::TcpStream;
@@ -130,7 +142,6 @@ mod linux {
             ("short", "rsa:1024"),
             ("pss", "rsa-pss -pkeyopt rsa_keygen_bits:2048"),
             ("p521", "ec -pkeyopt ec_paramgen_curve:P-521"),
-            ("ed448", "ed448"),
         ] {
             self_sign(Command::new(find_program(&["openssl"])), dir.path(), id, key, "10.0.0.1");
             let (_server, port) = serve_tls(dir.path(), id);

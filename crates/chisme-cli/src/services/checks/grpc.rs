@@ -2,18 +2,27 @@
 //!
 //! See <https://github.com/grpc/grpc/blob/master/doc/health-checking.md>.
 
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::Request;
+use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use prost::Message;
 use tokio::task::JoinSet;
-use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
-use tonic_health::pb::health_client::HealthClient;
+use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::tcp::{Dialer, Failure};
 
-/// The maximum size of a response.
+/// The maximum size of a response body.
 const MAX_ANSWER_BYTES: usize = 4096;
 
+/// gRPC prefixes each message with a compression flag and a four-byte length.
+const PREFIX_BYTES: usize = 5;
+
 /// Calls `grpc.health.v1.Health/Check`, on a new connection.
+///
+/// This does not use tonic's client, which panics if a server's status details are not Base64.
 pub(super) async fn check(dialer: &Dialer, server: &str, service: &str) -> Result<(), Failure> {
     let io = TokioIo::new(dialer.connect(server).await?);
     let (mut sender, connection) =
@@ -21,16 +30,21 @@ pub(super) async fn check(dialer: &Dialer, server: &str, service: &str) -> Resul
     // Dropping the `JoinSet` closes the connection when the check finishes or times out.
     let mut task = JoinSet::new();
     task.spawn(connection);
-    let channel = tower::service_fn(move |request| sender.send_request(request));
-    let mut client = HealthClient::with_origin(channel, format!("http://{server}").parse()?)
-        .max_decoding_message_size(MAX_ANSWER_BYTES);
-    let answer = match client.check(HealthCheckRequest { service: service.to_owned() }).await {
-        Ok(answer) => answer.into_inner(),
-        // The connection has failed.
-        Err(status) if std::error::Error::source(&status).is_some() => return Err(status.into()),
-        // Leave out the server's message, because all members can read why a check has failed.
-        Err(status) => return Err(format!("gRPC status {}", i32::from(status.code())).into()),
-    };
+    let message = HealthCheckRequest { service: service.to_owned() }.encode_to_vec();
+    let len = u32::try_from(message.len())?.to_be_bytes();
+    let request = Request::post(format!("http://{server}/grpc.health.v1.Health/Check"))
+        .header("content-type", "application/grpc")
+        .header("te", "trailers")
+        .body(Full::new(Bytes::from([&[0], &len[..], &message].concat())))?;
+    let (head, body) = sender.send_request(request).await?.into_parts();
+    let answer = Limited::new(body, MAX_ANSWER_BYTES).collect().await?;
+    let status = answer.trailers().unwrap_or(&head.headers).get("grpc-status");
+    let status = status.map(HeaderValue::to_str).transpose()?.unwrap_or("missing").to_owned();
+    if status != "0" {
+        return Err(format!("gRPC status {status}").into());
+    }
+    let answer = answer.to_bytes();
+    let answer = HealthCheckResponse::decode(answer.get(PREFIX_BYTES..).unwrap_or_default())?;
     if answer.status() != ServingStatus::Serving {
         return Err("not serving".into());
     }
@@ -39,27 +53,27 @@ pub(super) async fn check(dialer: &Dialer, server: &str, service: &str) -> Resul
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use chisme::internal::{Resolver, ResolverSettings};
-    use http_body_util::{BodyExt, Full};
+    use hyper::Response;
     use hyper::body::Incoming;
-    use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+    use hyper::header::{HeaderMap, HeaderName};
     use hyper::service::service_fn;
-    use hyper::{Request, Response};
 
     use super::*;
 
     /// A health endpoint that reports SERVING for `billing`, and NOT_SERVING for anything else.
-    /// Its answer has a second field, as that of a later version of the protocol may have.
+    /// Its answer has a second field, as that of a later version of the protocol may have, and
+    /// invalid status details.
     async fn answer_health(request: Request<Incoming>) -> Result<Response<BoxBody>, !> {
         assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
         let message = request.into_body().collect().await.expect("a message").to_bytes();
         let state = if message.ends_with(b"billing") { 1 } else { 2 };
         let message = Full::new(Bytes::from(vec![0, 0, 0, 0, 4, 0x08, state, 0x10, 7]));
-        let trailers = HeaderMap::from_iter([(
-            HeaderName::from_static("grpc-status"),
-            HeaderValue::from_static("0"),
-        )]);
+        let trailers = [("grpc-status", "0"), ("grpc-status-details-bin", "a-b_")];
+        let trailers =
+            HeaderMap::from_iter(trailers.map(|(name, value)| {
+                (HeaderName::from_static(name), HeaderValue::from_static(value))
+            }));
         Ok(Response::new(message.with_trailers(async { Some(Ok(trailers)) }).boxed()))
     }
 

@@ -1,14 +1,19 @@
 //! HTTP and HTTPS health checks, including redirect handling.
 
+use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
+use futures_util::future::{BoxFuture, ready};
+use futures_util::{FutureExt, TryFutureExt};
 use hyper::Uri;
-use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderMap, HeaderValue, LOCATION};
-use reqwest::{Client, Method, Request, Response, StatusCode, Url};
+use reqwest::{Client, ClientBuilder, Method, Request, Response, StatusCode, Url};
+use tokio::sync::Notify;
+use tower::util::MapResponseLayer;
 
 use super::excerpt::Excerpt;
-use super::tcp::{Dialer, Failure, connect_to_any};
+use super::tcp::{Dialer, Failure, is_refusal, is_resource_exhaustion};
 use super::tls::{Verification, is_alert};
 use crate::api::health_check::CheckPlan;
 use crate::services::desired::check::{CheckResult, Health};
@@ -28,12 +33,6 @@ enum Destination {
     /// Another scheme or port of the same host.
     SameHost(Url),
     Elsewhere,
-}
-
-/// Resolves the host of one request.
-struct Addresses {
-    dialer: Dialer,
-    port: u16,
 }
 
 /// Runs an HTTP check. As in Consul, status 429 is a warning.
@@ -63,6 +62,9 @@ pub(super) async fn check(
         let is_tls = request.url().scheme() == "https";
         let response = match send(dialer, verification, &request).await {
             Ok(response) => response,
+            Err(failure) if is_refusal(&failure) || is_resource_exhaustion(&failure) => {
+                return Err(failure.into());
+            }
             // Behind a proxy that ends TLS, servers redirect to HTTPS on their own port.
             Err(_) if is_tls && port == plain_port => {
                 return Ok(warning("a redirect to HTTPS on a port that speaks only HTTP"));
@@ -188,13 +190,35 @@ fn change_method(request: &mut Request, status: StatusCode) {
 }
 
 /// Sends a request once, on a new connection.
+///
+/// reqwest would wait for a silent address, and report the error of the last one. So the dialer
+/// chooses among the addresses, and each attempt has a client for only one of them.
 async fn send(
     dialer: &Dialer,
     verification: Verification,
     request: &Request,
-) -> reqwest::Result<Response> {
-    let port = request.url().port_or_known_default().unwrap_or_default();
-    let client = client(dialer, verification, port)?;
+) -> io::Result<Response> {
+    let url = request.url();
+    let port = url.port_or_known_default().unwrap_or_default();
+    let server = format!("{}:{port}", url.host_str().unwrap_or_default());
+    dialer.connect_with(&server, |addr| connect(addr, verification, request)).await?.await
+}
+
+/// Begins a request. Once it is connected to `addr`, returns the future of its response.
+async fn connect(
+    addr: SocketAddr,
+    verification: Verification,
+    request: &Request,
+) -> io::Result<BoxFuture<'static, io::Result<Response>>> {
+    let connected = Arc::new(Notify::new());
+    let notify = Arc::clone(&connected);
+    let client = client(verification)
+        .resolve(request.url().host_str().unwrap_or_default(), addr)
+        .connector_layer(MapResponseLayer::new(move |connection| {
+            notify.notify_one();
+            connection
+        }));
+    let client = client.build().map_err(io::Error::other)?;
     // This turns a password in the URL into a header, which the user's own headers can replace.
     let mut builder = client.request(request.method().clone(), request.url().clone());
     builder = builder.headers(request.headers().clone());
@@ -203,14 +227,19 @@ async fn send(
     if body.is_empty() && !request.method().is_safe() {
         builder = builder.header(CONTENT_LENGTH, 0);
     }
-    let response = builder.body(body.to_vec()).send().await;
+    let sent = builder.body(body.to_vec()).send();
     // The URL may contain a secret, and all members can read why a check has failed.
-    response.map_err(reqwest::Error::without_url)
+    let mut response = sent.map_err(|error| io::Error::other(error.without_url())).boxed();
+    tokio::select! {
+        biased;
+        // Poll this first, so that an attempt wins in the moment in which it connects.
+        ended = &mut response => Ok(ready(Ok(ended?)).boxed()),
+        () = connected.notified() => Ok(response),
+    }
 }
 
-fn client(dialer: &Dialer, verification: Verification, port: u16) -> reqwest::Result<Client> {
+fn client(verification: Verification) -> ClientBuilder {
     Client::builder()
-        .dns_resolver(Addresses { dialer: dialer.clone(), port })
         .tls_backend_preconfigured(verification.config())
         .no_proxy()
         .redirect(reqwest::redirect::Policy::none())
@@ -223,7 +252,6 @@ fn client(dialer: &Dialer, verification: Verification, port: u16) -> reqwest::Re
         .http1_allow_spaces_after_header_name_in_responses(true)
         .http1_ignore_invalid_headers_in_responses(true)
         .http1_max_headers(MAX_HEADERS)
-        .build()
 }
 
 /// Reads the body, so that the service sees no broken pipe, and a stall runs into the timeout. As
@@ -239,21 +267,5 @@ async fn read_body(mut response: Response, output: &mut Excerpt) {
         if result_of(response.status()).health != Health::Passing {
             output.push(&chunk);
         }
-    }
-}
-
-impl Resolve for Addresses {
-    fn resolve(&self, name: Name) -> Resolving {
-        let dialer = self.dialer.clone();
-        let server = format!("{}:{}", name.as_str(), self.port);
-        Box::pin(async move {
-            let mut addrs = dialer.resolve(&server).await?;
-            // reqwest races IPv4 against IPv6, but within a family it waits for a silent address.
-            let ipv4 = addrs.iter().copied().filter(SocketAddr::is_ipv4).count();
-            if ipv4 > 1 || addrs.len() - ipv4 > 1 {
-                addrs = vec![connect_to_any(addrs).await?.peer_addr()?];
-            }
-            Ok(Box::new(addrs.into_iter()) as Addrs)
-        })
     }
 }

@@ -9,7 +9,7 @@ use chisme_terminal::io_message;
 use super::excerpt::Excerpt;
 use super::hang::HangWatch;
 use super::published::{PublishedPort, Verified};
-use super::tcp::{Dialer, Failure, causes};
+use super::tcp::{Dialer, Failure, causes, is_refusal};
 use super::{http, script};
 use crate::api::health_check::{CheckPlan, CheckTarget};
 use crate::services::desired::check::{CheckResult, ExitOne, Health, Reaction};
@@ -73,7 +73,7 @@ impl Prober {
                 Some(earlier) if self.plan.quiet => port.reconnect(earlier, &self.dialer).await,
                 _ => port.connect(&self.dialer).await,
             };
-            if connected.as_ref().is_err_and(is_refusal) {
+            if connected.as_ref().is_err_and(|failure| is_refusal(&**failure)) {
                 self.hangs.reset();
             }
             let connected = connected?;
@@ -91,15 +91,11 @@ impl Prober {
     }
 }
 
-/// Returns whether a port is closed. Other errors do not show that the process has ended.
-fn is_refusal(failure: &Failure) -> bool {
-    let error = failure.downcast_ref::<io::Error>();
-    error.is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
-}
-
 /// Formats a check failure for the operator, without the layers that the HTTP client has added.
 pub(super) fn reason(error: &(dyn Error + 'static)) -> String {
-    let cause = causes(error).find(|cause| cause.is::<io::Error>() || cause.is::<hyper::Error>());
+    let client = causes(error).find(|cause| cause.is::<reqwest::Error>());
+    let mut inner = causes(client.unwrap_or(error));
+    let cause = inner.find(|cause| cause.is::<io::Error>() || cause.is::<hyper::Error>());
     let cause = cause.unwrap_or(error);
     match cause.downcast_ref::<io::Error>() {
         Some(error) => io_message(error),

@@ -7,7 +7,6 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use chisme::internal::MemberExt;
 use chisme::{Cluster, Instance, Service};
 use chisme_terminal::io_message;
 use tokio::net::TcpStream;
@@ -174,7 +173,8 @@ impl PublishedPort {
     fn instance(&self) -> Instance {
         let member = self.cluster.snapshot().local().clone();
         let mut service = self.service.clone();
-        if let Some(published) = member.record().services.get(service.id())
+        let published = member.services().find(|one| one.id() == service.id());
+        if let Some(published) = published
             && let Some(advertised) = translated_address(&member)
             && published.address() == Some(&advertised.to_string())
         {

@@ -88,13 +88,38 @@ impl Dialer {
         Arc::clone(&self.waiting_connections).try_acquire_owned().ok()
     }
 
-    /// Connects to `HOST:PORT`. Tries the host's next address as soon as one fails, and also while
-    /// the earlier ones are silent (RFC 8305).
+    /// Connects to `HOST:PORT`.
     pub(super) async fn connect(&self, server: &str) -> io::Result<TcpStream> {
-        connect_to_any(self.resolve(server).await?).await
+        self.connect_with(server, TcpStream::connect).await
     }
 
-    pub(super) async fn resolve(&self, server: &str) -> io::Result<Vec<SocketAddr>> {
+    /// Returns the result of the first address at which `connect` succeeds. Tries the host's next
+    /// address as soon as one fails, and also while the earlier ones are silent (RFC 8305).
+    pub(super) async fn connect_with<T, F: Future<Output = io::Result<T>>>(
+        &self,
+        server: &str,
+        connect: impl Fn(SocketAddr) -> F,
+    ) -> io::Result<T> {
+        let mut addrs = self.resolve(server).await?.into_iter();
+        let mut attempts = FuturesUnordered::new();
+        let mut failure: Option<io::Error> = None;
+        loop {
+            attempts.extend(addrs.next().map(&connect));
+            let Ok(ended) = timeout(NEXT_ADDRESS_DELAY, attempts.next()).await else { continue };
+            match ended {
+                None => return Err(failure.unwrap_or_else(|| io::ErrorKind::NotFound.into())),
+                Some(Ok(connected)) => return Ok(connected),
+                // Keep the first error, unless it was a local problem such as an unusable address
+                // family. In that case, prefer a later error, which says more about the service.
+                Some(Err(error)) => {
+                    failure =
+                        failure.filter(|first| !is_resource_exhaustion(first)).or(Some(error));
+                }
+            }
+        }
+    }
+
+    async fn resolve(&self, server: &str) -> io::Result<Vec<SocketAddr>> {
         if let Ok(addr) = server.parse() {
             return Ok(vec![addr]);
         }
@@ -147,25 +172,6 @@ impl Dialer {
     }
 }
 
-pub(super) async fn connect_to_any(addrs: Vec<SocketAddr>) -> io::Result<TcpStream> {
-    let mut addrs = addrs.into_iter();
-    let mut attempts = FuturesUnordered::new();
-    let mut failure: Option<io::Error> = None;
-    loop {
-        attempts.extend(addrs.next().map(TcpStream::connect));
-        let Ok(ended) = timeout(NEXT_ADDRESS_DELAY, attempts.next()).await else { continue };
-        match ended {
-            None => return Err(failure.unwrap_or_else(|| io::ErrorKind::NotFound.into())),
-            Some(Ok(stream)) => return Ok(stream),
-            // Keep the first error, unless it was a local problem such as an unusable address
-            // family. In that case, prefer a later error, which says more about the service.
-            Some(Err(error)) => {
-                failure = failure.filter(|first| !is_resource_exhaustion(first)).or(Some(error));
-            }
-        }
-    }
-}
-
 /// Converts a lookup failure into an I/O error. The resolver does not report running out of
 /// sockets, so this detects that case by trying to open one.
 fn explain(host: &str, error: &SeedError) -> io::Error {
@@ -181,6 +187,12 @@ pub(super) fn is_resource_exhaustion(error: &(dyn Error + 'static)) -> bool {
     let code = causes(error).find_map(|cause| cause.downcast_ref::<io::Error>()?.raw_os_error());
     let local = [Errno::AGAIN, Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::ADDRNOTAVAIL];
     code.is_some_and(|code| local.contains(&Errno::from_raw_os_error(code)))
+}
+
+/// Returns whether a port is closed. Other errors do not show that the process has ended.
+pub(super) fn is_refusal(error: &(dyn Error + 'static)) -> bool {
+    let mut errors = causes(error).filter_map(|cause| cause.downcast_ref::<io::Error>());
+    errors.any(|error| error.kind() == io::ErrorKind::ConnectionRefused)
 }
 
 /// Returns an error and its causes, including those that an [`io::Error`] wraps.
