@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use chisme::{MemberState, Reachability, ServiceStatus};
 use chisme_terminal::Table;
-use console::Term;
+use rustix::termios::tcgetwinsize;
 
 use super::colours;
 use crate::api::formats::describe_maintenance;
@@ -56,9 +56,10 @@ pub(super) fn member_table(
 /// columns go below their rows. A pipe gets one line for each row.
 pub(super) fn render(table: Table, movable: &[&str]) -> String {
     let table = table.without_empty_columns();
-    match Term::stdout().size_checked() {
-        Some((_, width)) => table.fitted(width.into(), movable).render(),
-        None => table.render(),
+    // `console` would ignore a terminal that knows only its width.
+    match tcgetwinsize(std::io::stdout()) {
+        Ok(size) if size.ws_col > 0 => table.fitted(size.ws_col.into(), movable).render(),
+        _ => table.render(),
     }
 }
 
