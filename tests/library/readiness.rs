@@ -119,7 +119,7 @@ async fn set_up(situation: &str, network: &Network) -> (Builder, Option<Cluster>
     }
 }
 
-/// An agent offers its own instances while `misses_former_peers` is set.
+/// An agent offers its own instances while `misses_peers` is set.
 #[tokio::test(start_paused = true)]
 async fn restarted_node_misses_only_its_peers_unless_it_is_rejected_or_requires_seeds() {
     for (situation, expected) in [

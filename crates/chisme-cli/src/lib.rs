@@ -32,7 +32,7 @@ mod dns; // the DNS server
 mod client; // the connection to an agent, and the client commands
 mod http; // server, router, handlers
 
-// Layer 9: compatibility with another system, of which the lower layers know nothing.
+// Layer 9: compatibility with another system, which no lower layer imports.
 mod consul; // translates Consul's HTTP API and files to and from our own types
 
 // Layer 10: the commands that assemble the parts.

@@ -33,7 +33,7 @@ use chisme_proto::selection::{Selection, Viewpoint};
 use chisme_proto::{KeyRing, RecordEdit, StretchedCookie, variants};
 use tokio::sync::{oneshot, watch};
 
-// These belong to the report of the protocol's state, too.
+// These report the node's inner state, which `Cluster::diagnostics` only summarises.
 pub use crate::cluster::handle::ConnectReport;
 pub use crate::seed::source_set::{SeedOutcome, SeedStatus};
 pub use crate::view::status::{KeyUse, Status};
@@ -67,13 +67,13 @@ use crate::{
     Session, Snapshot, Stopped,
 };
 
-/// The settings of a node that remembers its last process, and lists departed members as Consul
-/// does. An embedded node does neither.
+/// The settings of a node that restores state from its previous run, and keeps listing the services
+/// of departed members. Not public, because an embedded node does neither.
 #[derive(Debug, Default)]
 pub struct AgentSettings {
     /// Replaces the initial tags, services and maintenance.
     pub record: Record,
-    /// The new session is higher than this one, even if the clock was set back.
+    /// The session of the previous run. The new one is higher, even if the clock was set back.
     pub previous_session: Option<Session>,
     /// If set, the node stays joining for up to 90 s even without seeds, because its former peers
     /// will try to reconnect.
@@ -113,35 +113,38 @@ pub struct Connectivity {
     pub not_ready: Option<NotReady>,
     /// Whether a peer has refused this node, and none has admitted it since.
     pub is_refused: bool,
-    /// Whether a silent seed, or a peer of the last process, may belong to a larger cluster.
+    /// Whether a silent seed, or a peer from the previous run, may belong to a larger cluster.
     pub misses_peers: bool,
 }
 
 /// The methods of [`Cluster`] that are not public.
 pub trait ClusterExt {
-    /// Returns the facts behind the node's readiness. Only the agent answers queries before it is
-    /// ready.
+    /// Returns the facts behind the node's readiness. Not public, because only the agent answers
+    /// queries before it is ready.
     fn connectivity(&self) -> Connectivity;
 
-    /// Returns the details behind [`Cluster::diagnostics`], which change with the protocol.
+    /// Returns the details behind [`Cluster::diagnostics`]. Not public, because they change with
+    /// the protocol.
     async fn status(&self) -> Result<Status, Stopped>;
 
-    /// Like [`Cluster::connect`], with the protocol's result for each address, even if all failed.
+    /// Like [`Cluster::connect`], with the result for each address, even if all failed. Not public,
+    /// because those results change with the protocol.
     async fn try_connect(&self, seed: &str) -> Result<ConnectReport, Error>;
 
-    /// Replaces this node's tags and services. That would undo an embedder's registrations.
+    /// Replaces all tags and services of this node. Not public, because it would undo an embedder's
+    /// registrations.
     async fn replace_record(&self, record: Record) -> Result<Result<(), RecordError>, Stopped>;
 
-    /// Like [`Cluster::keyring`], but goes ahead without the members that do not answer. That locks
-    /// them out, unless the caller keeps track of them, as `chisme keys` does.
+    /// Like [`Cluster::keyring`], but goes ahead without the members that do not answer. Not
+    /// public, because that locks them out unless the caller tracks them, as `chisme keys` does.
     fn unchecked_keyring(&self) -> Keyring<'_>;
 
     /// Drops all datagrams from and to these addresses, at most 1,024, in place of the previous
-    /// ones. This lets the demo show a partition. An embedder's tests have `chisme-test` for that.
+    /// ones. The demo shows a partition with it. Not public, because tests have `chisme-test`.
     async fn block(&self, addrs: Vec<SocketAddr>) -> Result<(), Stopped>;
 
-    /// Like [`Cluster::watch_running`], with the instances whose agent may be restarting. Only a
-    /// caller that keeps connections open has a use for those.
+    /// Like [`Cluster::watch_running`], with the instances whose agent may be restarting. Not
+    /// public, because only `chisme-tonic`, which keeps connections open, has a use for those.
     fn watch_listed(&self, service: &str) -> ServiceWatch;
 }
 
@@ -291,7 +294,8 @@ impl SnapshotExt for Snapshot {
     }
 }
 
-/// Like [`Cluster::ready`], for a gRPC channel, which has only a watch. Needs a tokio runtime.
+/// Like [`Cluster::ready`], for a gRPC channel, which holds a watch but no `Cluster`. Needs a tokio
+/// runtime.
 pub fn wait_until_ready(
     watch: &ServiceWatch,
     timeout: Duration,

@@ -78,8 +78,8 @@
 //! # Cargo features
 //!
 //! - `dns` (default): resolves seeds with hickory, which adds SRV records and custom name servers.
-//!   Without it, the system resolver finds addresses, and chisme adds 40 crates to a build with
-//!   tokio's `full` feature instead of 104.
+//!   Without it, the system resolver finds addresses, and chisme adds 43 crates to a build with
+//!   tokio's `full` feature instead of 106.
 //! - `serde`: serializes names, tags, services, members and instances, and deserializes a
 //!   [`Cookie`].
 //! - `metrics`: reports membership, traffic and round-trip times through the `metrics` crate.

@@ -12,6 +12,7 @@ use crate::seed::{FileSeeds, SeedSource, Seeds, dns_sources, trimmed};
 impl Cluster {
     /// Replaces the node's [seeds](crate::Builder::seeds) and its custom
     /// [`sources`](crate::Builder::seed_source), for example when your configuration has changed.
+    /// Pass every source that you want to keep: an empty list, as below, removes them all.
     /// [Seed files](crate::Builder::seed_file) stay in use.
     ///
     /// The node then resolves the new seeds and dials them, in the background. It keeps its
@@ -61,11 +62,11 @@ impl Cluster {
     }
 
     /// Replaces the addresses that were given to [`advertise`](crate::Builder::advertise), for
-    /// example when the public address of this host's NAT has changed. Without any address, the
-    /// node detects its own again.
+    /// example when the public address of this host's NAT has changed. Pass an empty list to
+    /// return to automatic detection.
     ///
-    /// This returns before the peers know the new addresses, which they report as
-    /// [`Updated`](crate::Event::Updated). The node keeps its sockets. Cancel safe.
+    /// This returns before the peers learn the new addresses. Each peer then emits
+    /// [`Updated`](crate::Event::Updated). The node keeps listening on its sockets. Cancel safe.
     ///
     /// # Errors
     /// [`Stopped`] if the node has stopped.

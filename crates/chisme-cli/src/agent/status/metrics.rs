@@ -60,7 +60,9 @@ mod tests {
         });
         let text = all.handle().render();
         for line in [
+            "# TYPE members gauge",
             "members 2.5",
+            "# TYPE sent_total counter",
             "# HELP sent_total Datagrams sent",
             "sent_total{kind=\"a \\\"b\\\"\\\\\\n\"} 7",
             "sent_total{kind=\"ping\"} 3",

@@ -44,6 +44,7 @@ pub(crate) struct Forbidden(Problem);
 pub(crate) struct NotFound(Problem);
 
 /// Another program holds this service on this node, or the service is registered without a lease.
+/// With `Retry-After`, the agent does not know yet whether that program still runs.
 #[derive(IntoResponses)]
 #[response(status = 409)]
 pub(crate) struct Held(Problem);

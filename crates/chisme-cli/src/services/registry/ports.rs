@@ -5,7 +5,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme::internal::MemberExt;
 use chisme::{Instance, Member, Service};
 use tokio::time::{Instant, sleep_until};
 
@@ -76,7 +75,7 @@ impl Ports {
 
 fn find_port(service: &Service, local: &Member, sockets: &[SocketAddr]) -> Port {
     // The service has an address now if it was found on the host of the agent's container.
-    let published = local.record().services.get(service.id());
+    let published = local.services().find(|one| one.id() == service.id());
     if published.is_some_and(|published| published.address().is_some()) {
         return Port::Unknown;
     }
