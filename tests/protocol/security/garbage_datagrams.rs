@@ -58,7 +58,7 @@ fn random_bytes_are_dropped() {
         let mut cluster = formed(seed);
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let payloads: Vec<Vec<u8>> = (0..2_000)
-            .map(|_| (0..rng.random_range(0..1_400)).map(|_| rng.random()).collect())
+            .map(|_| (0..rng.random_range(0..1_400)).map(|_| rng.random::<u8>()).collect())
             .collect();
         assert_dropped(&mut cluster, &payloads);
     }
@@ -106,7 +106,7 @@ fn garbage_flood_changes_no_view() {
         for _ in 0..1_000 {
             for _ in 0..20 {
                 let payload: Vec<u8> =
-                    (0..rng.random_range(0..200)).map(|_| rng.random()).collect();
+                    (0..rng.random_range(0..200)).map(|_| rng.random::<u8>()).collect();
                 let from = SocketAddr::from(([10, 201, rng.random(), rng.random()], 53));
                 cluster.inject(from, "n1", &payload);
             }

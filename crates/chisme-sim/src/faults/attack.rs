@@ -54,7 +54,7 @@ impl Attacker {
             AttackKind::ForeignCluster => self.hello(&"c0".repeat(32), "other", to, world),
             AttackKind::Flood => {
                 let len = self.rng.random_range(0..=MAX_PAYLOAD);
-                Some((stranger, (0..len).map(|_| self.rng.random()).collect()))
+                Some((stranger, (0..len).map(|_| self.rng.random::<u8>()).collect()))
             }
             AttackKind::Replay => self.recording(to, world, None),
             AttackKind::Tamper => {

@@ -176,6 +176,11 @@ pub(crate) fn mount_of(path: &Path) -> Option<u64> {
     }
 }
 
+/// Turns off the `TCP_USER_TIMEOUT` with which reqwest gives up on a silent server after 30 s.
+pub(crate) fn without_user_timeout(client: reqwest::ClientBuilder) -> reqwest::ClientBuilder {
+    client.tcp_user_timeout(None)
+}
+
 /// Limits the unsent bytes that the kernel buffers for each connection of a listener.
 pub(crate) fn limit_unsent_bytes(listener: &SockRef<'_>, bytes: u32) {
     // Ignore errors: some sandboxes lack this option, and the kernel then just buffers more.

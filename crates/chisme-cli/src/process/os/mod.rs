@@ -25,5 +25,5 @@ pub(crate) use system::{
     DirWatch, MAX_LOOPBACK_DATAGRAM, adopt_orphans, disable_core_dumps, ignores_hangup,
     is_from_terminal, kill_trees, limit_unsent_bytes, listening_sockets, may_be_from, mount_of,
     orphans, own_executable, process_group, session_leader_exit, set_program_group,
-    signal_on_parent_exit, unix_socket_table,
+    signal_on_parent_exit, unix_socket_table, without_user_timeout,
 };

@@ -151,6 +151,11 @@ pub(crate) fn disable_core_dumps() {
     setrlimit(Resource::Core, none).expect("a process may lower its limits");
 }
 
+/// Changes nothing, because only Linux has `TCP_USER_TIMEOUT`.
+pub(crate) const fn without_user_timeout(client: reqwest::ClientBuilder) -> reqwest::ClientBuilder {
+    client
+}
+
 /// Does nothing on this platform, so the kernel's default buffer size applies.
 pub(crate) fn limit_unsent_bytes(_listener: &SockRef<'_>, _bytes: u32) {}
 

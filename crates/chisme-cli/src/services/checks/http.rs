@@ -16,6 +16,7 @@ use super::excerpt::Excerpt;
 use super::tcp::{Dialer, Failure, is_refusal, is_resource_exhaustion};
 use super::tls::{Verification, is_alert};
 use crate::api::health_check::CheckPlan;
+use crate::process::os::without_user_timeout;
 use crate::services::desired::check::{CheckResult, Health};
 
 /// The maximum number of redirects that a check follows, as in Go's HTTP client.
@@ -239,14 +240,13 @@ async fn connect(
 }
 
 fn client(verification: Verification) -> ClientBuilder {
-    Client::builder()
+    // Only the check's own timeout applies, which may allow for a long pause of the server.
+    without_user_timeout(Client::builder())
         .tls_backend_preconfigured(verification.config())
         .no_proxy()
         .redirect(reqwest::redirect::Policy::none())
         .retry(reqwest::retry::never())
         .pool_max_idle_per_host(0)
-        // Only the check's own timeout applies, because it leaves out the agent's pauses.
-        .tcp_user_timeout(None)
         .user_agent("chisme")
         .http1_allow_obsolete_multiline_headers_in_responses(true)
         .http1_allow_spaces_after_header_name_in_responses(true)
