@@ -30,8 +30,13 @@ pub const fn micros(count: u64) -> Duration {
 
 // The tutorial's blocks are the files of one project, which `.ci/nightly tutorials` builds.
 #[cfg(doctest)]
-#[doc = include_str!("../../guide/simulate-portable.md")]
-#[doc = include_str!("../../guide/simulate-postgres.md")]
-#[doc = include_str!("../../guide/simulate-service.md")]
-#[doc = include_str!("../../guide/simulation.md")]
-mod guide {}
+mod guide {
+    #[doc = include_str!("../../guide/simulate-portable.md")]
+    mod simulate_portable {}
+    #[doc = include_str!("../../guide/simulate-postgres.md")]
+    mod simulate_postgres {}
+    #[doc = include_str!("../../guide/simulate-service.md")]
+    mod simulate_service {}
+    #[doc = include_str!("../../guide/simulation.md")]
+    mod simulation {}
+}
