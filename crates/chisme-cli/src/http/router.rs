@@ -48,6 +48,7 @@ pub(crate) fn handlers(other: OtherApi) -> Router<HandlerState> {
 }
 
 /// Returns the paths of some routes, in OpenAPI's parameter syntax.
+#[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn paths(routes: Routes) -> Vec<String> {
     routes.into_iter().map(|(path, _)| path.replace("{*", "{")).collect()
 }

@@ -78,6 +78,7 @@ pub struct Received {
 
 impl Received {
     /// Describes a single datagram of unknown age.
+    #[cfg(feature = "test-util")]
     pub const fn one(from: SocketAddr, len: usize) -> Self {
         Self { from, len, segment_len: len, age: None }
     }

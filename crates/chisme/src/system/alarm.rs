@@ -24,6 +24,7 @@ impl Alarm {
     }
 
     /// Creates a timer that uses the tokio runtime's clock, which tests can pause.
+    #[cfg(any(test, feature = "test-util"))]
     pub const fn of_runtime() -> Self {
         Self { kernel: None, armed: None }
     }

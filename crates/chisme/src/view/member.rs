@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use chisme_proto::selection::{Departure, DepartureKind, Offer};
 use chisme_proto::{
     Change, DownCause, Endpoints, Location, MemberState, MemberView, NodeName, Reachability,
-    Record, Service, Session, Tags, location, variants,
+    Record, Service, Session, Tags, location,
 };
 
 use super::context::NodeContext;
@@ -82,6 +82,7 @@ impl Member {
 
     /// Creates a member that comes from no node: alive, without an address, and started at the
     /// given Unix time in milliseconds. Panics if `name` is not a node name.
+    #[cfg(any(test, feature = "test-util"))]
     pub(crate) fn started(name: &str, unix_millis: u64) -> Self {
         Self {
             name: NodeName::parse(name).unwrap_or_else(|error| panic!("{error}")),
@@ -89,7 +90,7 @@ impl Member {
             is_busy: false,
             is_forgotten: false,
             down_cause: None,
-            session: variants::session(unix_millis, 0),
+            session: chisme_proto::variants::session(unix_millis, 0),
             endpoints: Endpoints::default(),
             reachability: Reachability::Reachable,
             is_cut_off: false,
