@@ -28,6 +28,8 @@ pub struct MemberView {
     pub endpoints: Endpoints,
     /// Whether it answers this node directly.
     pub reachability: Reachability,
+    /// The share of this node's pings that it does not answer, if it is lossy.
+    pub loss_percent: Option<u8>,
     /// Set only for the local node, if it advertises a NAT address: an address of its own host.
     pub host_ip: Option<IpAddr>,
     /// Whether it runs on the same host as this node, so that both share a loopback interface.
@@ -59,6 +61,7 @@ impl MemberView {
             session,
             endpoints,
             reachability: Reachability::Reachable,
+            loss_percent: None,
             host_ip: None,
             is_on_this_host: false,
             is_busy: false,
@@ -94,6 +97,11 @@ pub enum Event {
     Unreachable(MemberView),
     /// An unreachable member is directly reachable again.
     Reachable(MemberView),
+    /// A member with services loses many more datagrams than this node's other peers. Repeated if
+    /// its `loss_percent` changes.
+    Lossy(MemberView),
+    /// A member is no longer lossy.
+    LossEnded(MemberView),
     /// Members are missing and no peer responds, so this node may be isolated.
     CutOff,
     /// This node is no longer isolated.
@@ -115,7 +123,9 @@ impl Event {
             | Self::Left(member)
             | Self::Updated(member, _)
             | Self::Unreachable(member)
-            | Self::Reachable(member) => Some(member),
+            | Self::Reachable(member)
+            | Self::Lossy(member)
+            | Self::LossEnded(member) => Some(member),
             Self::CutOff | Self::Reconnected | Self::Warning(_) => None,
         }
     }

@@ -96,6 +96,14 @@ impl Members {
         events
     }
 
+    /// Records whether a member is lossy, and how much it loses. Returns the resulting events.
+    pub(crate) fn set_loss(&mut self, id: &Id, loss_percent: Option<u8>) -> Vec<Event> {
+        let Some(entry) = self.get(id) else { return Vec::new() };
+        let old_view = self.view(entry);
+        self.change_addresses(id, |all| all.loss_percent = loss_percent);
+        self.publish(id.index, old_view)
+    }
+
     /// Applies `change` to a member's test results and returns the resulting events.
     fn publish_table(&mut self, id: &Id, change: impl FnOnce(&mut AddressTable)) -> Vec<Event> {
         let Some(entry) = self.get(id) else { return Vec::new() };

@@ -33,6 +33,8 @@ pub(super) struct AddressSet {
     pub(super) table: AddressTable,
     /// Whether this node has warned that it offers the member at an unadvertised address.
     pub(super) has_warned: bool,
+    /// The share of pings that the member does not answer, if this node has found it lossy.
+    pub(super) loss_percent: Option<u8>,
 }
 
 impl AddressSet {
@@ -131,6 +133,13 @@ impl Addresses {
         }
     }
 
+    pub(super) fn loss_percent(&self) -> Option<u8> {
+        match self {
+            Self::Simple { .. } => None,
+            Self::Other(all) => all.loss_percent,
+        }
+    }
+
     pub(super) fn table(&self) -> &AddressTable {
         match self {
             Self::Simple { .. } => AddressTable::EMPTY,
@@ -157,7 +166,8 @@ mod tests {
                 for table in [AddressTable::default(), answered.clone()] {
                     for seen in [None, Some((other, Instant::from_nanos(7)))] {
                         let table = table.clone();
-                        let all = AddressSet { endpoints, path, seen, table, has_warned: false };
+                        let all =
+                            AddressSet { endpoints, path, seen, table, ..AddressSet::default() };
                         let stored = Addresses::from(all.clone());
                         simple += usize::from(matches!(stored, Addresses::Simple { .. }));
                         assert_eq!(stored.all(), all);

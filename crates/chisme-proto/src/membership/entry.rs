@@ -302,7 +302,16 @@ impl Entry {
         {
             return Reachability::Translated;
         }
-        table.reachability(&advertised)
+        match table.reachability(&advertised) {
+            Reachability::Unreachable => Reachability::Unreachable,
+            _ if self.loss_percent().is_some() => Reachability::Lossy,
+            other => other,
+        }
+    }
+
+    /// Returns the share of pings that the member does not answer, if it is lossy.
+    pub(crate) fn loss_percent(&self) -> Option<u8> {
+        self.addresses.loss_percent().filter(|_| self.has_services())
     }
 
     pub(crate) fn origin(&self) -> Origin {

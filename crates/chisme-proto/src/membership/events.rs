@@ -32,6 +32,7 @@ pub(super) fn replaced(old: MemberView, at: Instant) -> MemberView {
         state: MemberState::Down,
         is_busy: false,
         reachability: Reachability::default(),
+        loss_percent: None,
         down_cause: Some(DownCause::restarted()),
         since: at,
         ..old
@@ -64,9 +65,14 @@ fn events_after_up(old: &MemberView, new: MemberView) -> Vec<Event> {
         events.push(Event::Updated(changed.clone(), changes));
     }
     match (is_unreachable(old), is_unreachable(&new)) {
-        (false, true) => events.push(Event::Unreachable(changed)),
-        (true, false) => events.push(Event::Reachable(changed)),
+        (false, true) => events.push(Event::Unreachable(changed.clone())),
+        (true, false) => events.push(Event::Reachable(changed.clone())),
         _ => {}
+    }
+    match new.loss_percent {
+        loss if loss == old.loss_percent => {}
+        Some(_) => events.push(Event::Lossy(changed)),
+        None => events.push(Event::LossEnded(changed)),
     }
     match (old.state, new.state) {
         (MemberState::Alive, MemberState::Suspect) => events.push(Event::Suspect(new)),
@@ -80,7 +86,7 @@ fn events_after_up(old: &MemberView, new: MemberView) -> Vec<Event> {
 fn changes(old: &MemberView, new: &MemberView) -> Vec<Change> {
     let mut changes = Vec::new();
     let is_verified_otherwise =
-        old.reachability != new.reachability && !is_unreachable(old) && !is_unreachable(new);
+        old.reachability != new.reachability && !has_own_event(old) && !has_own_event(new);
     let has_moved = old.endpoints != new.endpoints || old.is_on_this_host != new.is_on_this_host;
     if has_moved || is_verified_otherwise {
         changes.push(Change::Addresses);
@@ -92,4 +98,10 @@ fn changes(old: &MemberView, new: &MemberView) -> Vec<Change> {
 
 fn is_unreachable(member: &MemberView) -> bool {
     member.reachability == Reachability::Unreachable
+}
+
+/// Returns whether an event other than `Updated` reports the start and the end of a member's
+/// reachability.
+const fn has_own_event(member: &MemberView) -> bool {
+    matches!(member.reachability, Reachability::Unreachable | Reachability::Lossy)
 }

@@ -143,6 +143,11 @@ impl LocalHealth {
         delays[1]
     }
 
+    /// Returns the shortest of the last three probe response times.
+    pub(crate) fn shortest_delay(&self) -> Duration {
+        self.delays.into_iter().min().unwrap_or_default()
+    }
+
     /// Returns the longest of the last three probe response times.
     pub(crate) fn longest_delay(&self) -> Duration {
         self.delays.into_iter().max().unwrap_or_default()

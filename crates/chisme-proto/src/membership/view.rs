@@ -35,6 +35,7 @@ impl Members {
             } else {
                 Reachability::default()
             },
+            loss_percent: entry.loss_percent().filter(|_| state.is_up()),
             host_ip: None,
             is_on_this_host: !entry.is_unreachable() && self.is_on_this_host(&endpoints),
             is_busy: entry.is_busy,

@@ -36,6 +36,8 @@ pub enum Reason {
     Suspected,
     /// Its member is unreachable from the calling node.
     Unreachable,
+    /// Its member loses many of the calling node's datagrams.
+    Lossy,
     /// Its health check is slow to answer.
     Slow,
     /// The calling node prefers a nearer instance.
@@ -58,7 +60,7 @@ struct Row {
     /// Why the instance was left out, or `None` while it is still in.
     reason: Option<Reason>,
     doubt: Option<Reason>,
-    is_slow: bool,
+    weakness: Option<Reason>,
 }
 
 /// Decides which of a service's `instances` get requests.
@@ -90,7 +92,7 @@ pub fn select<'a, T>(
     }
     if selection.remaining().next().is_some() {
         selection.skip_doubted();
-        selection.skip_slow();
+        selection.skip_weak();
     } else {
         selection.fall_back();
     }
@@ -102,12 +104,12 @@ impl Row {
     #[inline]
     fn new(offer: &Offer<'_>, viewpoint: &Viewpoint) -> Self {
         let reason = exclusion(offer, viewpoint.presence(offer));
-        Self { reason, doubt: offer.doubt(), is_slow: offer.is_slow() }
+        Self { reason, doubt: offer.doubt(), weakness: offer.weakness() }
     }
 
     #[inline]
     const fn is_well(self) -> bool {
-        self.reason.is_none() && self.doubt.is_none() && !self.is_slow
+        self.reason.is_none() && self.doubt.is_none() && self.weakness.is_none()
     }
 }
 
@@ -158,7 +160,7 @@ impl Selection {
         for row in &mut self.rows {
             if row.reason.is_some_and(Reason::is_last_resort) {
                 // They are all equally doubtful, so any of them may be the nearest.
-                *row = Row { reason: None, doubt: None, is_slow: false };
+                *row = Row { reason: None, doubt: None, weakness: None };
             }
         }
     }
@@ -173,20 +175,20 @@ impl Selection {
         }
     }
 
-    /// Leaves out the slow instances, unless they are the majority. The others would then get more
-    /// than twice their share of the requests, and probably become slow too.
-    fn skip_slow(&mut self) {
-        let slow = self.remaining().filter(|row| row.is_slow).count();
-        if slow == 0 {
+    /// Leaves out the slow and lossy instances, unless they are the majority. The others would then
+    /// get more than twice their share of the requests, and probably become slow too.
+    fn skip_weak(&mut self) {
+        let weak = self.remaining().filter(|row| row.weakness.is_some()).count();
+        if weak == 0 {
             return;
         }
         // An instance in doubt may be dead, so it cannot be counted on to take over.
-        let prompt = self.remaining().filter(|row| !row.is_slow && row.doubt.is_none()).count();
-        if !may_skip(slow, slow + prompt) {
+        let well = self.remaining().filter(|row| row.is_well()).count();
+        if !may_skip(weak, weak + well) {
             return;
         }
-        for row in self.rows.iter_mut().filter(|row| row.is_slow) {
-            row.reason.get_or_insert(Reason::Slow);
+        for row in &mut self.rows {
+            row.reason = row.reason.or(row.weakness);
         }
     }
 
@@ -232,6 +234,7 @@ impl fmt::Display for Reason {
             Self::Restarting => "its agent has left or exited, and may be restarting",
             Self::Suspected => "its member is suspected",
             Self::Unreachable => "its member is unreachable from this node",
+            Self::Lossy => "its member loses many of this node's packets",
             Self::Slow => "it is slow",
             Self::Distant => "a nearer instance is preferred",
         })

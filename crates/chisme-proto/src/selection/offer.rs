@@ -109,9 +109,13 @@ impl Offer<'_> {
         self.service.is_none_or(|service| service.status.accepts_requests())
     }
 
+    /// Returns why an instance that works would serve its requests badly.
     #[inline]
-    pub(super) fn is_slow(&self) -> bool {
-        self.service.is_some_and(Service::is_slow)
+    pub(super) fn weakness(&self) -> Option<Reason> {
+        if self.reachability == Reachability::Lossy && self.is_at_members_address() {
+            return Some(Reason::Lossy);
+        }
+        self.service.is_some_and(Service::is_slow).then_some(Reason::Slow)
     }
 
     #[inline]

@@ -52,6 +52,20 @@ fn slow_instances_are_left_out_unless_they_are_the_majority() {
 }
 
 #[test]
+fn lossy_instances_are_left_out_like_slow_ones() {
+    check(&[
+        ("ok lossy", "+ Lossy"),
+        ("lossy", "+"),
+        ("ok lossy slow", "+ + +"),
+        ("ok ok lossy slow", "+ + Lossy Slow"),
+        // They do not count towards the panic threshold.
+        ("ok lossy unreachable", "+ Lossy Unreachable"),
+        ("lossy far far", "Lossy + +"),
+        ("ok lossy-elsewhere", "+ +"),
+    ]);
+}
+
+#[test]
 fn nearest_instances_that_are_not_in_doubt_are_preferred() {
     check(&[
         ("ok far far", "+ Distant Distant"),
@@ -205,6 +219,7 @@ impl Instance {
                 "here" => one.is_on_this_host = true,
                 "suspect" => one.state = MemberState::Suspect,
                 "unreachable" => one.reachability = Reachability::Unreachable,
+                "lossy" => one.reachability = Reachability::Lossy,
                 "translated" => one.reachability = Reachability::Translated,
                 "unverified" => one.reachability = Reachability::Unverified,
                 "cutoff" => one.is_cut_off = true,

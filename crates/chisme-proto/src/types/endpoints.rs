@@ -204,5 +204,8 @@ numbered! {
         /// The member has answered only at an IP address that it does not advertise, as behind a
         /// NAT. Its instances are in doubt until a test has found their address.
         Translated = 3 "translated",
+        /// The member answers, but loses many more datagrams than this node's other peers. Its
+        /// instances get requests only if most instances are lossy or slow.
+        Lossy = 4 "lossy",
     }
 }

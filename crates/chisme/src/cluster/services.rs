@@ -26,7 +26,7 @@ impl Cluster {
     /// case-insensitive.
     ///
     /// That is the [best group](crate::select::best) of the running instances: it leaves out those
-    /// that are suspected, unreachable or slow, and applies the node's
+    /// that are suspected, unreachable, lossy or slow, and applies the node's
     /// [preference](crate::Builder::prefer). The local instance comes first, then the others in
     /// random order. The list may be incomplete until the node is [ready](Self::ready).
     ///

@@ -36,6 +36,11 @@ pub(crate) fn event(event: &Event) {
         Event::Reachable(m) => {
             tracing::info!(peer = %m.name, addr = %m.endpoints, "member reachable again")
         }
+        Event::Lossy(m) => tracing::warn!(
+            peer = %m.name, addr = %m.endpoints, loss_percent = m.loss_percent,
+            "member lossy: it answers far fewer pings than the other members, so its services are left out of answers unless most instances are lossy or slow"
+        ),
+        Event::LossEnded(m) => tracing::info!(peer = %m.name, "member no longer lossy"),
         Event::CutOff => tracing::warn!("no member answers: this node may be isolated"),
         Event::Reconnected => tracing::info!("this node is no longer isolated"),
         Event::Warning(warning) => warn(warning),
@@ -51,7 +56,8 @@ fn warn(warning: &Warning) {
         }
         Warning::Refused { peer, by_peer: true, .. } => tracing::error!(%peer, "{warning}"),
         Warning::Refused { peer, by_peer: false, .. } => tracing::warn!(%peer, "{warning}"),
-        Warning::HighLatency { peer, .. } | Warning::UnadvertisedAddress { peer, .. } => {
+        Warning::HighLatency { peer, .. }
+        | Warning::UnadvertisedAddress { peer, .. } => {
             tracing::warn!(%peer, "{warning}")
         }
         Warning::Unreached { advertised, .. } => tracing::warn!(%advertised, "{warning}"),

@@ -125,6 +125,7 @@ impl Traffic {
 
 fn describe() {
     describe_gauge!("chisme_members", "Members by state, this node included");
+    describe_gauge!("chisme_lossy_members", "Members that lose many of this node's packets");
     describe_gauge!("chisme_cut_off", "1 if members are missing and no peer responds");
     describe_gauge!("chisme_seed_contacts", "Addresses resolved from the seeds");
     describe_gauge!("chisme_job_leading", "1 if this node leads the job");
@@ -146,8 +147,17 @@ fn describe() {
 }
 
 /// The values of the `event` label, except for `down`, which has additional labels.
-const EVENTS: [&str; 7] =
-    ["up", "suspect", "busy", "recovered", "left", "unreachable", "reachable"];
+const EVENTS: [&str; 9] = [
+    "up",
+    "suspect",
+    "busy",
+    "recovered",
+    "left",
+    "unreachable",
+    "reachable",
+    "lossy",
+    "loss_ended",
+];
 
 /// Returns the counter for `Down` events with the given `reason` and `detected_by` labels.
 fn downs(reason: DownReason, detected_by: &'static str) -> Counter {
@@ -161,6 +171,8 @@ pub(crate) fn view(snapshot: &Snapshot, node_state: NodeState) {
         let count = members.filter(|member| member.state == state).count();
         gauge!("chisme_members", "state" => state.as_str()).set(count as f64);
     }
+    let lossy = snapshot.others().filter(|member| member.loss_percent.is_some());
+    gauge!("chisme_lossy_members").set(lossy.count() as f64);
     gauge!("chisme_cut_off").set(f64::from(u8::from(node_state == NodeState::CutOff)));
 }
 
@@ -176,6 +188,8 @@ pub(crate) fn event(event: &Event) {
         Event::Busy(_) => "busy",
         Event::Unreachable(_) => "unreachable",
         Event::Reachable(_) => "reachable",
+        Event::Lossy(_) => "lossy",
+        Event::LossEnded(_) => "loss_ended",
         Event::Recovered(_) => "recovered",
         Event::Down(Member { down_cause: Some(cause), .. }) => {
             let detected_by = if cause.reported_by.is_some() { "peer" } else { "self" };

@@ -71,6 +71,12 @@ pub enum Event {
     Unreachable(Member),
     /// An unreachable member is directly reachable again.
     Reachable(Member),
+    /// A member with services loses many more packets than this node's other peers, so lookups leave
+    /// its instances out. The event is repeated when the [measured loss](Member::loss_percent) has
+    /// moved by ten percentage points.
+    Lossy(Member),
+    /// A member is no longer lossy.
+    LossEnded(Member),
     /// Members are missing and no peer responds, so this node may be isolated.
     CutOff,
     /// This node is no longer isolated, because a member has responded or no members are missing
@@ -100,7 +106,9 @@ impl Event {
             | Self::Left(member)
             | Self::Updated(member, _)
             | Self::Unreachable(member)
-            | Self::Reachable(member) => Some(member),
+            | Self::Reachable(member)
+            | Self::Lossy(member)
+            | Self::LossEnded(member) => Some(member),
             Self::Snapshot(_)
             | Self::CutOff
             | Self::Reconnected
@@ -121,6 +129,8 @@ impl Event {
             NodeEvent::Updated(view, changes) => Self::Updated(clock.member(view), changes),
             NodeEvent::Unreachable(view) => Self::Unreachable(clock.member(view)),
             NodeEvent::Reachable(view) => Self::Reachable(clock.member(view)),
+            NodeEvent::Lossy(view) => Self::Lossy(clock.member(view)),
+            NodeEvent::LossEnded(view) => Self::LossEnded(clock.member(view)),
             NodeEvent::CutOff => Self::CutOff,
             NodeEvent::Reconnected => Self::Reconnected,
             NodeEvent::Warning(warning) => Self::Warning(warning),

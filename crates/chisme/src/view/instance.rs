@@ -36,6 +36,9 @@ impl PartialEq for Instance {
         if a.state != b.state || a.is_busy != b.is_busy || a.reachability != b.reachability {
             return false;
         }
+        if a.loss_percent != b.loss_percent {
+            return false;
+        }
         if a.endpoints != b.endpoints || a.host_ip != b.host_ip || a.record.tags != b.record.tags {
             return false;
         }
@@ -112,10 +115,10 @@ mod tests {
         #[rustfmt::skip]
         let Member {
             name: _, session: _, state: _, is_busy: _, is_local: _, is_on_this_host: _,
-            reachability: _, is_cut_off: _, endpoints: _, host_ip: _, record: _,
+            reachability: _, loss_percent: _, is_cut_off: _, endpoints: _, host_ip: _, record: _,
             is_forgotten: _, down_cause: _, since: _, is_record_known: _, context: _,
         } = *usual.member;
-        let changes: [fn(&mut Member); 12] = [
+        let changes: [fn(&mut Member); 13] = [
             |member| member.name = Member::started("b@h", 1).name,
             |member| member.session = variants::session(2, 0),
             |member| member.state = MemberState::Suspect,
@@ -124,6 +127,7 @@ mod tests {
             |member| member.is_cut_off = true,
             |member| member.is_on_this_host = true,
             |member| member.reachability = Reachability::Unreachable,
+            |member| member.loss_percent = Some(70),
             |member| member.endpoints.set(([10, 0, 0, 1], 4747).into()),
             |member| member.host_ip = Some([10, 0, 0, 1].into()),
             |member| Arc::make_mut(&mut member.record).tags = [("zone", "a")].into(),

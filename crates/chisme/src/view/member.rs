@@ -35,6 +35,10 @@ pub struct Member {
     pub(crate) endpoints: Endpoints,
     /// Whether this node can reach the member directly. Only members with services are checked.
     pub reachability: Reachability,
+    /// The share of this node's pings that the member does not answer, if the member is
+    /// [lossy](Reachability::Lossy). The value is an estimate, good to about 15 percentage points.
+    /// It stays set if a lossy member becomes unreachable.
+    pub loss_percent: Option<u8>,
     /// When the member came up, went down or left, by this node's clock. A suspicion does not
     /// change this time.
     pub since: SystemTime,
@@ -69,6 +73,7 @@ impl Member {
             session: view.session,
             endpoints: view.endpoints,
             reachability: view.reachability,
+            loss_percent: view.loss_percent,
             is_cut_off: false,
             host_ip: view.host_ip,
             since,
@@ -93,6 +98,7 @@ impl Member {
             session: chisme_proto::variants::session(unix_millis, 0),
             endpoints: Endpoints::default(),
             reachability: Reachability::Reachable,
+            loss_percent: None,
             is_cut_off: false,
             host_ip: None,
             since: SystemTime::UNIX_EPOCH + Duration::from_millis(unix_millis),

@@ -30,8 +30,8 @@ struct Stored {
     is_record_known: bool,
 }
 
-/// The round-trip time, fallback addresses, candidacies and whether this node is cut off are not
-/// stored.
+/// The round-trip time, the measured loss, fallback addresses, candidacies and whether this node is
+/// cut off are not stored.
 impl Serialize for Member {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let stored = Stored {

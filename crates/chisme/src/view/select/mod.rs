@@ -110,7 +110,8 @@ fn distinct_id(service: &Service) -> &str {
 ///    The same holds for targets on members that are down, and for services whose agent has left.
 /// 3. Targets [in doubt](Instance::is_in_doubt) are excluded, unless they are the majority: the
 ///    fault is then more likely this node's (Envoy's panic threshold).
-/// 4. [Slow](Service::is_slow) instances are excluded, unless they are the majority of the rest.
+/// 4. [Slow](Service::is_slow) and [lossy](crate::Reachability::Lossy) targets are excluded, unless
+///    they are the majority of the rest.
 /// 5. A target is excluded if a nearer target is not in doubt.
 pub fn best<'a, T: Target>(targets: &'a [T], preference: &Preference) -> Vec<&'a T> {
     selection(targets, preference, &Viewpoint::TIMELESS).offered(targets)
