@@ -78,6 +78,8 @@ pub(crate) enum Timer {
     KeyChanges,
     /// Test which of a member's addresses are reachable.
     AddressTests,
+    /// Send the next pings to a member that may be lossy, or judge their answers.
+    LossCounts,
     /// Request votes for a candidacy, or expire its lease.
     Leases,
 }
@@ -102,6 +104,7 @@ impl Timer {
                 | Self::Gossip
                 | Self::Verifier
                 | Self::AddressTests
+                | Self::LossCounts
                 | Self::Lifelines
                 | Self::AntiEntropy
                 | Self::UntriedSeeds

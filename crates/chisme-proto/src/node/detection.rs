@@ -198,9 +198,8 @@ impl Node {
             Swim::ping_answered(cx);
             Some(answer)
         });
-        if let Some(answer) = answer {
-            self.probe_answered(id, answer, origin);
-        }
+        let Some(answer) = answer else { return self.copy_answered(id, origin) };
+        self.probe_answered(id, answer, origin);
     }
 
     fn answer_probe(&mut self, probe: Probe, origin: Origin) {
@@ -223,10 +222,17 @@ impl Node {
         }
         let answer =
             self.run(|components, cx| components.verifier.handle_ack(id, ack, origin.route, cx));
-        let Some(answer) = answer else { return };
+        let Some(answer) = answer else { return self.copy_answered(id, origin) };
         self.probe_answered(id, answer, origin);
         if was_down {
             self.run(|components, cx| components.anti_entropy.returned(id, cx));
+        }
+    }
+
+    /// Handles an answer to a probe that has been answered already.
+    fn copy_answered(&mut self, id: Id, origin: Origin) {
+        if origin.route == Route::Direct {
+            self.components.loss_counts.copy_answered(&id);
         }
     }
 
@@ -237,6 +243,9 @@ impl Node {
         }
         if origin.route != Route::Direct {
             return self.answered_through_relay(id);
+        }
+        if let Some(delay) = answer.delay {
+            self.answered_after(id, answer.copies, delay);
         }
         self.member_answered(&id);
         // A member without a path is probed at its first candidate address, so an answer from that

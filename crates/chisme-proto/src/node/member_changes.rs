@@ -228,6 +228,8 @@ impl Node {
         self.output(Output::DepartedChanged);
         self.components.verifier.forget(id.index);
         self.components.address_tests.end(id.index);
+        self.components.loss_counts.end(id.index);
+        self.components.hints.forget(id.index);
         self.components.security.windows.forget(hash);
         self.counters.tombstones_forgotten += 1;
     }

@@ -17,6 +17,7 @@ impl Node {
     /// Schedules an address test after a member's services or addresses change. Skipped if the
     /// member has a single address and there is no reason to doubt it.
     pub(super) fn check_new_addresses(&mut self, id: Id) {
+        self.resume_loss_counts(id);
         let Some(entry) = self.member_with_services(&id) else { return };
         // Also test a member that advertises one of this node's own addresses. This can happen with
         // containers on different hosts.
@@ -77,13 +78,20 @@ impl Node {
     }
 
     fn publish_test_result(&mut self, id: &Id, events: Vec<Event>) {
-        if events.iter().any(|event| matches!(event, Event::Unreachable(_) | Event::Reachable(_))) {
+        for event in &events {
+            match event {
+                Event::Unreachable(_) => {
+                    self.run(|components, cx| components.announce_unreachable(*id, cx));
+                }
+                Event::Reachable(_) => self.resume_loss_counts(*id),
+                _ => continue,
+            }
             self.run(|components, cx| components.address_tests.follow_up(id, cx));
         }
         self.emit_events(events);
     }
 
-    fn member_with_services(&self, id: &Id) -> Option<&Entry> {
+    pub(super) fn member_with_services(&self, id: &Id) -> Option<&Entry> {
         self.members.get(id).filter(|entry| entry.is_up() && entry.has_services())
     }
 }

@@ -82,6 +82,7 @@ impl Node {
             Timer::Missed => self.run(|components, cx| components.pubsub.missed_due(cx)),
             Timer::Leave => self.run(|components, cx| components.leave.next_round(cx)),
             Timer::AddressTests => self.run_address_tests(),
+            Timer::LossCounts => self.run_loss_counts(),
             Timer::Leases => self.run(|components, cx| components.leases.due(cx)),
             Timer::Lifelines => self.run(|components, cx| components.lifelines.due(cx)),
             Timer::KeyChanges => {

@@ -13,6 +13,7 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::candidates::{Socket, addresses};
+use super::{spread, times};
 use crate::context::{Context, Timer};
 use crate::limit::{OncePer, Rate, TokenBucket};
 use crate::membership::Entry;
@@ -21,7 +22,7 @@ use crate::{Instant, Usage};
 
 /// The maximum number of probe rounds per test. At 30 % packet loss, a working address fails one
 /// test in 800.
-const ROUNDS: u8 = 10;
+pub(crate) const ROUNDS: u8 = 10;
 
 /// How much each up member adds to the maximum random delay before a test. With this value, a new
 /// node tests about 200 members per second and is tested at the same rate.
@@ -59,6 +60,8 @@ pub(crate) struct AddressTests {
     new_sockets: TokenBucket,
     /// Members that have had a follow-up test recently, and have not changed since.
     followed_up: OncePer<Index>,
+    /// When a member last became unreachable.
+    last_unreachable: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -88,6 +91,7 @@ impl AddressTests {
             unreachable: BTreeSet::new(),
             new_sockets: TokenBucket::new(NEW_SOCKET_RATE, now),
             followed_up: OncePer::new(FOLLOW_UP_INTERVAL, MAX_FOLLOW_UPS),
+            last_unreachable: None,
         }
     }
 
@@ -100,15 +104,25 @@ impl AddressTests {
     }
 
     pub(crate) fn is_running(&self, member: &Id) -> bool {
-        self.tests.get(&member.index).is_some_and(|test| test.member == *member && test.rounds > 0)
+        self.rounds(member) > 0
+    }
+
+    /// Returns how many rounds a member's current test has sent.
+    pub(crate) fn rounds(&self, member: &Id) -> u32 {
+        let test = self.tests.get(&member.index).filter(|test| test.member == *member);
+        test.map_or(0, |test| test.rounds.into())
+    }
+
+    /// Records that a member has become unreachable. Returns whether it is the first for a while,
+    /// as opposed to one that the [follow-up tests](Self::follow_up) have found.
+    pub(crate) fn note_unreachable(&mut self, now: Instant) -> bool {
+        self.last_unreachable.replace(now).is_none_or(|last| now - last >= FOLLOW_UP_INTERVAL)
     }
 
     /// Starts a test after a random delay. All nodes learn of a new service at once, and would
     /// otherwise test the member at the same time.
     pub(crate) fn start_soon(&mut self, member: Id, cx: &mut Context<'_>) {
-        let members = u32::try_from(cx.members.up()).unwrap_or(u32::MAX);
-        let delay = SPREAD_PER_MEMBER * cx.rng.random_range(0..=members);
-        self.start_at(member, cx.now + delay, cx);
+        self.start_at(member, cx.now + spread(SPREAD_PER_MEMBER, cx), cx);
     }
 
     /// Starts a test immediately, unless one is already running.
@@ -313,8 +327,4 @@ fn address_bits(entry: &Entry) -> u128 {
         Some(IpAddr::V6(ip)) => ip.to_bits(),
         None => 0,
     }
-}
-
-fn times(period: Duration, count: usize) -> Duration {
-    period.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX))
 }

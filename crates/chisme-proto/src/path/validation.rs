@@ -93,6 +93,7 @@ pub(crate) struct ProvedAddress {
     pub(crate) socket: Socket,
     /// Whether this address becomes the member's path for gossip.
     pub(crate) is_path: bool,
+    pub(crate) round_trip: Duration,
 }
 
 /// An ongoing search for a path to a member.
@@ -360,7 +361,7 @@ impl Paths {
         let mut probes = self.probes.iter();
         let index =
             probes.position(|probe| probe.token == token && probe.session == peer.session)?;
-        let PathProbe { member, addr, socket, is_outranked, .. } = self.probes.remove(index)?;
+        let PathProbe { member, addr, socket, is_outranked, at, .. } = self.probes.remove(index)?;
         // Ignore the reply if another process has since taken over the name.
         let entry = cx.members.in_session(peer.hash, peer.session)?;
         if entry.id().index != member {
@@ -374,6 +375,12 @@ impl Paths {
                 other.is_outranked |= entry.endpoints().rank(other.addr) >= rank;
             }
         }
-        Some(ProvedAddress { member: entry.id(), addr, socket, is_path: !is_outranked })
+        Some(ProvedAddress {
+            member: entry.id(),
+            addr,
+            socket,
+            is_path: !is_outranked,
+            round_trip: cx.now - at,
+        })
     }
 }

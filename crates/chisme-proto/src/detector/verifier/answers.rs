@@ -16,6 +16,8 @@ use crate::{MemberState, ProbeId};
 pub(crate) struct Answer {
     /// The time since the probe's first transmission. `None` for relayed and duplicate answers.
     pub(crate) delay: Option<Duration>,
+    /// How often the probe has been sent directly.
+    pub(crate) copies: u32,
 }
 
 impl Verifier {
@@ -101,7 +103,7 @@ impl Verifier {
         route: Route,
         cx: &Context<'_>,
     ) -> Answer {
-        let mut answer = Answer { delay: None };
+        let mut answer = Answer { delay: None, copies: probes.sent };
         self.relays.remove(&id.index);
         match route {
             Route::Relay(relay) => {

@@ -7,6 +7,7 @@ use crate::types::numbered;
 use anti_entropy::SyncBody;
 use echo::{Echo, EchoReply, Introduction};
 use handshake::{Hello, HelloAck, Nonce, Notice, Proof, Redial, RefusalBody, Welcome};
+use hint::Hint;
 use keys::KeysBody;
 use lease::LeaseBody;
 use leave::{Leaving, LeavingAck};
@@ -16,6 +17,7 @@ use transfer::Item;
 pub(super) mod anti_entropy;
 pub(super) mod echo;
 pub(super) mod handshake;
+pub(super) mod hint;
 pub(super) mod keys;
 pub(super) mod lease;
 pub(super) mod leave;
@@ -75,6 +77,8 @@ numbered! {
         Redial = 21 "redial",
         /// Answers a Redial.
         RedialAck = 22 "redial_ack",
+        /// Broadcasts that the path to a member is worth testing.
+        Hint = 23 "hint",
         /// Compares views for anti-entropy.
         Sync = 0x40 "sync",
     }
@@ -127,6 +131,7 @@ pub(crate) enum Body<'a> {
     Lease(LeaseBody),
     Redial(Redial),
     RedialAck(Nonce),
+    Hint(Hint),
     Sync(SyncBody),
 }
 
@@ -165,6 +170,7 @@ impl<'a> Body<'a> {
             Self::Lease(_) => Kind::Lease,
             Self::Redial(_) => Kind::Redial,
             Self::RedialAck(_) => Kind::RedialAck,
+            Self::Hint(_) => Kind::Hint,
             Self::Sync(_) => Kind::Sync,
         }
     }
@@ -192,6 +198,7 @@ impl<'a> Body<'a> {
             Self::Lease(body) => encode(body, out),
             Self::Redial(redial) => encode(redial, out),
             Self::RedialAck(nonce) => encode(nonce, out),
+            Self::Hint(hint) => encode(hint, out),
             Self::Sync(body) => encode(body, out),
         }
     }
@@ -221,6 +228,7 @@ impl<'a> Body<'a> {
             Kind::Lease => Self::Lease(decode_all(payload)?),
             Kind::Redial => Self::Redial(decode_all(payload)?),
             Kind::RedialAck => Self::RedialAck(decode_all(payload)?),
+            Kind::Hint => Self::Hint(decode_all(payload)?),
             Kind::Sync => Self::Sync(decode_all(payload)?),
         };
         let is_valid = match &body {

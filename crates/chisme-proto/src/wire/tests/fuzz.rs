@@ -14,11 +14,11 @@ use crate::types::{Flags, MaxFreeze, NameHash, ProbeToken, ShortId, Status};
 use crate::wire::codec::Encode;
 use crate::wire::envelope::{HEADER_LEN, MAX_BODY};
 use crate::wire::{
-    Body, Challenge, Checkpoint, ContentId, DetectorMessage, EchoReply, Fragment, FragmentSet,
-    Hello, HelloAck, Introduction, Item, KeyOrder, KeysBody, Kind, LastPublished, Leaving,
-    LeavingAck, MAX_SWIM_PACKET, MIN_UPDATE_LEN, Nonce, Notice, Origin, Probe, ProbeAck, Proof,
-    RefusalBody, RefusedStep, Relay, Request, Sender, Token, Update, Welcome, decode_all, encode,
-    pad_to, parse, parse_updates, write_updates,
+    Body, Challenge, Checkpoint, ContentId, DetectorMessage, EchoReply, Finding, Fragment,
+    FragmentSet, Hello, HelloAck, Hint, Introduction, Item, KeyOrder, KeysBody, Kind,
+    LastPublished, Leaving, LeavingAck, MAX_SWIM_PACKET, MIN_UPDATE_LEN, Nonce, Notice, Origin,
+    Probe, ProbeAck, Proof, RefusalBody, RefusedStep, Relay, Request, Sender, Token, Update,
+    Welcome, decode_all, encode, pad_to, parse, parse_updates, write_updates,
 };
 use crate::{
     DownCause, DownReason, Endpoints, KeyId, KeyReport, MemberState, NodeName, RequestId, Session,
@@ -192,6 +192,7 @@ impl Parts {
         ];
         bodies.extend(super::golden_lease::bodies().into_iter().map(|(_, body)| body));
         let id = ShortId::new(NameHash::of(&self.sender.name), session);
+        bodies.push(Body::Hint(Hint { member: id, finding: Finding::Lossy }));
         for message in self.detector_messages() {
             bodies.push(Body::Relay(Relay::To(id, message.clone())));
             bodies.push(Body::Relay(Relay::From(id, message.clone())));

@@ -5,12 +5,12 @@
 
 use std::net::SocketAddr;
 
-use crate::types::{Flags, MaxFreeze, NameHash};
+use crate::types::{Flags, MaxFreeze, NameHash, ShortId};
 use crate::wire::envelope::{self, Header, Opened, Sequence};
 use crate::wire::{
-    Body, Challenge, Echo, EchoReply, Hello, HelloAck, Introduction, KeyOrder, KeysBody, Kind,
-    LastPublished, Leaving, LeavingAck, Nonce, Notice, Proof, ReceiverStatus, Redial, RefusalBody,
-    RefusedStep, Sender, Token, Welcome, pad_to, parse, parse_anonymous,
+    Body, Challenge, Echo, EchoReply, Finding, Hello, HelloAck, Hint, Introduction, KeyOrder,
+    KeysBody, Kind, LastPublished, Leaving, LeavingAck, Nonce, Notice, Proof, ReceiverStatus,
+    Redial, RefusalBody, RefusedStep, Sender, Token, Welcome, pad_to, parse, parse_anonymous,
 };
 use crate::{
     ClusterName, Cookie, Endpoints, KeyReport, KeyRing, NodeName, RequestId, Session,
@@ -266,6 +266,18 @@ fn redial_and_its_acknowledgement() {
     let redial = Redial { nonce: NONCE, sent_at: SENT_AT.to_be_bytes() };
     check_body("redial", &sender(), &Body::Redial(redial));
     check_body("redial ack", &sender(), &Body::RedialAck(NONCE));
+}
+
+#[test]
+fn hints() {
+    let member = ShortId::new(NameHash::of(&name("n2@host")), Session::from_u64(0x5152_5354));
+    for (name, finding) in [
+        ("hint: fine", Finding::Fine),
+        ("hint: lossy", Finding::Lossy),
+        ("hint: unreachable", Finding::Unreachable),
+    ] {
+        check_body(name, &sender(), &Body::Hint(Hint { member, finding }));
+    }
 }
 
 #[test]
