@@ -5,6 +5,8 @@ mod expect; // compares the figures with the expectations
 mod formation; // starts the cluster of a scenario
 mod live; // advances a run step by step, and records its history
 #[cfg(test)]
+mod lossy_host_tests;
+#[cfg(test)]
 mod nat_tests;
 pub mod outcome; // the result of a run
 mod run; // runs a scenario once

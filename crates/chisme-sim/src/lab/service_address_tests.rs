@@ -263,7 +263,6 @@ fn delays(cluster: &mut SimCluster, time: Duration, is_wanted: fn(&Event) -> boo
 
 #[test]
 fn instances_behind_a_broken_link_between_zones_are_withdrawn_in_time() {
-    let mut runs = Vec::new();
     for seed in few_seeds(2, 20) {
         let builder = SimCluster::builder().nodes(60).rng_seed(seed);
         let mut cluster = builder.service(Service::new("web", 80)).acquainted();
@@ -277,12 +276,8 @@ fn instances_behind_a_broken_link_between_zones_are_withdrawn_in_time() {
         let back = delays(&mut cluster, secs(5), |event| matches!(event, Event::Reachable(_)));
         assert_eq!(cluster.count_kind("down", since), 0, "seed {seed}");
         println!("seed {seed}: withdrawn {lost:?}, offered again {back:?}");
-        runs.push(lost);
+        assert!(lost.mean <= secs(10) && lost.longest <= secs(15), "seed {seed}: {lost:?}");
     }
-    // A single run can take longer, because a caller's first probe of the far zone is up to chance.
-    let count = runs.len() as u32;
-    assert!(runs.iter().map(|run| run.mean).sum::<Duration>() <= secs(12) * count, "{runs:?}");
-    assert!(runs.iter().map(|run| run.longest).sum::<Duration>() <= secs(35) * count, "{runs:?}");
 }
 
 #[test]
