@@ -4,6 +4,7 @@ mod addresses;
 mod carts;
 mod coordination;
 mod examples;
+mod flapping;
 mod load_balancing;
 mod members;
 mod network;

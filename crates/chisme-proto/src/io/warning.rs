@@ -10,8 +10,7 @@ use crate::{NodeName, Rejection};
 /// Something that needs an operator's attention. `Display` gives the effect and the remedy.
 ///
 /// - The variants up to `Rejected` are *incidents*, which a node reports as events.
-/// - The others are *lasting conditions* that weaken failure detection. A node's diagnostics list
-///   them for as long as they last.
+/// - The others are *lasting conditions*. A node's diagnostics list them for as long as they last.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Warning {
@@ -115,6 +114,22 @@ pub enum Warning {
     },
     /// The application's runtime runs no tasks, so the node acts as frozen and its view is stale.
     RuntimeStalled,
+    /// A member's process has come back from being down at least three times, each time within five
+    /// minutes of the time before. It still gets requests while it is up. The warning ends five
+    /// minutes after its last return.
+    #[non_exhaustive]
+    Flapping {
+        /// The member.
+        peer: NodeName,
+        /// How often it has come back.
+        returns: u32,
+    },
+    /// Like `Flapping`, for most of the members. The fault is then more likely this node's.
+    #[non_exhaustive]
+    MostMembersFlap {
+        /// The number of members that keep coming back.
+        members: usize,
+    },
     /// A test or the demo has told this node to drop traffic.
     #[non_exhaustive]
     FaultInjected {
@@ -181,6 +196,14 @@ impl fmt::Display for Warning {
             ),
             Self::RuntimeStalled => f.write_str(
                 "the tokio runtime that started this node has stalled, so the node acts as frozen until the runtime runs tasks again: look for a deadlock, call tokio::task::yield_now in long loops, and move blocking calls to spawn_blocking. As a last resort, set Builder::watch_runtime(false), but then a deadlocked leader or key owner is never replaced",
+            ),
+            Self::Flapping { peer, returns } => write!(
+                f,
+                "{peer} is flapping: it has been down and come back {returns} times in a row without a restart, and its requests fail each time. Check its host for a loose cable, swapping, CPU throttling and long pauses, or put it into maintenance"
+            ),
+            Self::MostMembersFlap { members } => write!(
+                f,
+                "{members} members keep going down and coming back, which is most of the cluster, so the fault is probably near this node: check this host's cable, network card, switch port and load"
             ),
             Self::FaultInjected { blocked } => write!(
                 f,

@@ -180,6 +180,7 @@ impl Components {
             self.broadcast.spread(change, cx);
         }
         self.isolation.on_change(change, cx);
+        self.flapping.on_change(change, cx.now);
         self.pubsub.on_change(change, cx);
         reconnect::on_change(change, cx);
         let is_up = change.status.is_up();
@@ -227,6 +228,7 @@ impl Node {
         self.members.remove(id.index);
         self.output(Output::DepartedChanged);
         self.components.verifier.forget(id.index);
+        self.components.flapping.forget(id.index);
         self.components.address_tests.end(id.index);
         self.components.loss_counts.end(id.index);
         self.components.hints.forget(id.index);

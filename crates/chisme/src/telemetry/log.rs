@@ -57,7 +57,8 @@ fn warn(warning: &Warning) {
         Warning::Refused { peer, by_peer: true, .. } => tracing::error!(%peer, "{warning}"),
         Warning::Refused { peer, by_peer: false, .. } => tracing::warn!(%peer, "{warning}"),
         Warning::HighLatency { peer, .. }
-        | Warning::UnadvertisedAddress { peer, .. } => {
+        | Warning::UnadvertisedAddress { peer, .. }
+        | Warning::Flapping { peer, .. } => {
             tracing::warn!(%peer, "{warning}")
         }
         Warning::Unreached { advertised, .. } => tracing::warn!(%advertised, "{warning}"),

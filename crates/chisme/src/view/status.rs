@@ -17,7 +17,7 @@ pub struct Status {
     pub seeds: Vec<SeedStatus>,
     /// The accepted keys, starting with the key that this node seals with.
     pub keys: Vec<KeyUse>,
-    /// The conditions that currently weaken failure detection. Empty if none is known.
+    /// The lasting conditions that need attention. Empty if none is known.
     pub warnings: Vec<Warning>,
     /// The number of datagrams dropped because they had waited in the socket during a pause.
     /// The node takes only leaves from them.
