@@ -36,6 +36,20 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is still in maintenance: see `chisme status`"
+      # The value is the number of agents that say so. If it is 1, look at that agent's host too.
+      - alert: ChismeLossyHost
+        expr: count by (member) (chisme_member_loss_ratio)
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.member }} loses many packets, as seen by {{ $value }} agents: check its cable, network card and switch port"
+      - alert: ChismeFlappingHost
+        expr: max by (member) (chisme_member_returns)
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.member }} has been down and come back {{ $value }} times in a row: check its link, load and pauses"
       # A service that does not come up after a reboot stays `starting`.
       - alert: ChismeInstanceFailing
         expr: sum without (status) (chisme_local_services{status=~"failing|starting"}) > 0

@@ -80,3 +80,26 @@ tests:
         exp_alerts:
           - exp_labels: { instance: rebooted, severity: warning }
             exp_annotations: { summary: "rebooted is still in maintenance: see `chisme status`" }
+  - interval: 1m
+    input_series:
+      # All agents see the same bad hosts, and each host raises one alert.
+      - { series: 'chisme_member_loss_ratio{member="web@c",instance="a"}', values: 0.7 stale 0.7+0x3 stale }
+      - { series: 'chisme_member_loss_ratio{member="web@c",instance="b"}', values: _ _ 0.6+0x3 stale }
+      - { series: 'chisme_member_returns{member="web@d",instance="a"}', values: _ 3 4 stale }
+      - { series: 'chisme_member_returns{member="web@d",instance="b"}', values: _ 3 3 stale }
+    alert_rule_test:
+      - { eval_time: 3m, alertname: ChismeLossyHost }
+      - eval_time: 4m
+        alertname: ChismeLossyHost
+        exp_alerts:
+          - exp_labels: { member: web@c, severity: warning }
+            exp_annotations:
+              summary: "web@c loses many packets, as seen by 2 agents: check its cable, network card and switch port"
+      - { eval_time: 6m, alertname: ChismeLossyHost }
+      - eval_time: 2m
+        alertname: ChismeFlappingHost
+        exp_alerts:
+          - exp_labels: { member: web@d, severity: warning }
+            exp_annotations:
+              summary: "web@d has been down and come back 4 times in a row: check its link, load and pauses"
+      - { eval_time: 3m, alertname: ChismeFlappingHost }

@@ -258,6 +258,42 @@ fn unreachable_instance_is_left_out_and_listed_with_the_reason() {
 
 #[test]
 #[ignore = "needs root, ip, nft, python3, curl and dig"]
+fn lossy_instance_is_left_out_and_its_host_is_named() {
+    let net = Net::build(3);
+    let [sick, healthy, caller] = [1, 2, 3].map(|number| dns_agent(&net, number, &[]));
+    let _servers = [serve(net.host(1), &sick), serve(net.host(2), &healthy)];
+    expect_calls(net.host(3), &caller, &[1, 2]);
+
+    net.host(1).nft(
+        "add table ip f; add chain ip f in { type filter hook input priority 0; }; \
+         add rule ip f in iifname != lo numgen random mod 100 < 70 drop",
+    );
+    caller.expect("lossy", &sick.name);
+    caller.expect_log(&["member lossy", &sick.name, "loss_percent"]);
+    expect_calls(net.host(3), &caller, &[2]);
+    until("`members` shows it", || {
+        let table = caller.run(&["members"]).stdout;
+        table.contains("alive, lossy") && table.contains("% packet loss")
+    });
+    let members = Api::of(caller.dir()).get("/v1/members").json();
+    let member = members.as_array().into_iter().flatten().find(|one| one["name"] == *sick.name);
+    assert!(member.expect("a member")["loss_percent"].as_u64() >= Some(40), "{members}");
+    let status = caller.status();
+    let problem = status["problems"][0].as_str().unwrap_or_default();
+    assert!(problem.starts_with(&format!("{} is lossy", sick.name)), "{status}");
+    let metrics = Api::of(caller.dir()).get("/metrics").body;
+    let series = format!("chisme_member_loss_ratio{{member=\"{}\"}}", sick.name);
+    assert!(metrics.contains(&series) && metrics.contains("chisme_lossy_members 1"), "{metrics}");
+
+    net.host(1).nft("delete table ip f");
+    caller.expect("loss_ended", &sick.name);
+    expect_calls(net.host(3), &caller, &[1, 2]);
+    assert_eq!(caller.status()["member_problems"], 0);
+    assert!(!Api::of(caller.dir()).get("/metrics").body.contains(&series));
+}
+
+#[test]
+#[ignore = "needs root, ip, nft, python3, curl and dig"]
 fn calls_stay_in_the_zone_until_it_has_no_instance() {
     let net = Net::build(4);
     let caller = dns_agent(&net, 1, &["--prefer", "zone,region"]);

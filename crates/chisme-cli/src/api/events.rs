@@ -1,5 +1,6 @@
 //! Agent events, as streamed by the API and printed by `--json`.
 
+use crate::api::formats::describe_loss;
 use crate::api::json::DownCause;
 use chisme::Change;
 use chisme::internal::{Participant, Record, Subject};
@@ -18,9 +19,9 @@ pub(crate) struct EventLine {
     /// The name of the agent's node.
     pub(crate) node: String,
     /// The event type. One of `snapshot`, `ready`, `up`, `suspect`, `busy`, `recovered`, `down`,
-    /// `left`, `updated`, `unreachable`, `reachable`, `cut_off`, `reconnected`, `name_conflict`,
-    /// `refused`, `unreached`, `high_latency`, `rejected`, `lagged` or `stopped`. Future versions
-    /// may add more.
+    /// `left`, `updated`, `unreachable`, `reachable`, `lossy`, `loss_ended`, `cut_off`,
+    /// `reconnected`, `name_conflict`, `refused`, `unreached`, `high_latency`, `rejected`, `lagged`
+    /// or `stopped`. Future versions may add more.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) event: EventKind,
     /// The member that the event concerns, if any.
@@ -37,10 +38,25 @@ pub(crate) struct EventLine {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) down_cause: Option<DownCause>,
+    /// The share of the agent's pings that the member does not answer. Present only in `lossy`
+    /// events.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(crate) loss_percent: Option<u8>,
     /// What has changed. Present only in `updated` events. If there are more than 16 changes, the
     /// rest are replaced by a single entry of kind `more`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) changes: Vec<ChangeRow>,
+}
+
+impl EventLine {
+    /// Returns why the member is down or lossy, for people to read.
+    pub(crate) fn reason(&self) -> Option<String> {
+        match &self.down_cause {
+            Some(cause) => Some(cause.text.clone()),
+            None => self.loss_percent.map(describe_loss),
+        }
+    }
 }
 
 /// A change to a member.
@@ -132,6 +148,9 @@ pub(crate) enum EventKind {
     /// A member with services is up, but this agent cannot reach it directly.
     Unreachable,
     Reachable,
+    /// A member with services loses many of this agent's packets, or its loss has changed.
+    Lossy,
+    LossEnded,
 
     // Local node events
     /// The current membership. Sent first to a client that does not resume from an earlier event.

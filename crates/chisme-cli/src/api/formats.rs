@@ -111,6 +111,11 @@ pub(crate) mod duration {
     }
 }
 
+/// Describes the measured loss of a lossy member for people.
+pub(crate) fn describe_loss(percent: u8) -> String {
+    format!("{percent}% packet loss")
+}
+
 /// Describes maintenance for people. The reason may be empty.
 pub(crate) fn describe_maintenance(reason: &str) -> String {
     if reason.is_empty() { "maintenance".to_owned() } else { format!("maintenance: {reason}") }

@@ -86,6 +86,9 @@ pub(crate) struct StatusReport {
     pub(crate) problems: Vec<String>,
     /// How many of the problems describe failing checks.
     pub(crate) check_problems: usize,
+    /// How many of the problems describe lossy or flapping members. They follow the failing checks.
+    #[serde(default)]
+    pub(crate) member_problems: usize,
     /// One sentence for each of this node's `port` checks that cannot detect a hang.
     pub(crate) blind_checks: Vec<String>,
     /// The notices for the operator, oldest first.

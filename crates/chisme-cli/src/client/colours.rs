@@ -6,7 +6,7 @@ use chisme_terminal::{Cell, Colour};
 use crate::api::events::EventKind;
 use crate::api::json::Member;
 
-/// Returns a table cell with a member's state. The cell also notes if the member is busy or
+/// Returns a table cell with a member's state. The cell also notes if the member is busy, lossy or
 /// unreachable, or if its record is unknown.
 pub(crate) fn member_state(member: &Member) -> Cell {
     let name = member.state.as_str();
@@ -45,11 +45,10 @@ pub(crate) fn event(event: &EventKind, has_colours: bool) -> String {
 /// Returns the colour for a state or event name, or `None` for the default colour.
 fn colour_of(name: &str) -> Option<Colour> {
     match name {
-        "alive" | "up" | "recovered" | "reachable" | "reconnected" | "ready" | "running" => {
-            Some(Colour::Green)
-        }
+        "alive" | "up" | "recovered" | "reachable" | "loss_ended" | "reconnected" | "ready"
+        | "running" => Some(Colour::Green),
         "suspect" | "busy" | "unreachable" | "starting" | "warning" | "draining" | "refused"
-        | "rejected" | "slow" => Some(Colour::Yellow),
+        | "rejected" | "slow" | "lossy" => Some(Colour::Yellow),
         "down" | "failing" | "cut_off" | "name_conflict" => Some(Colour::Red),
         "left" | "paused" => Some(Colour::Grey),
         _ => None,

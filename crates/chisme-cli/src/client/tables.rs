@@ -8,7 +8,7 @@ use chisme_terminal::Table;
 use rustix::termios::tcgetwinsize;
 
 use super::colours;
-use crate::api::formats::describe_maintenance;
+use crate::api::formats::{describe_loss, describe_maintenance};
 use crate::api::json::{Instance, Member, Service};
 
 /// Whether the member table has a TAGS column.
@@ -33,6 +33,7 @@ pub(super) fn member_table(
         let addrs: Vec<String> = member.addrs.iter().map(|addr| addr.to_string()).collect();
         let mut reasons = Vec::new();
         reasons.extend(member.down_cause.as_ref().map(|cause| cause.text.clone()));
+        reasons.extend(member.loss_percent.map(describe_loss));
         reasons.extend(member.maintenance.as_deref().map(describe_maintenance));
         let tags = match tags {
             Tags::Shown => pairs(&member.tags).join(","),

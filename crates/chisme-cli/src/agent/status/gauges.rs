@@ -1,16 +1,24 @@
-//! The agent's gauges for readiness, problems, local services and jobs. Each scrape computes them
-//! from the current state, so they cannot go stale, and cost an idle agent nothing.
+//! The agent's gauges for readiness, problems, local services, bad hosts and jobs. Each scrape
+//! computes them from the current state, so they cannot go stale, and cost an idle agent
+//! nothing.
 
 use chisme::Cluster;
+use chisme::diagnostics::Warning;
 use chisme::internal::{MemberExt, Subject};
 use metrics::{describe_gauge, gauge, with_local_recorder};
 
+use super::bad_hosts;
 use super::metrics::{label, recorder};
 use crate::api::status::StatusReport;
 use crate::services::desired::state::DesiredState;
 
 /// Renders the gauges in the Prometheus text format.
-pub(crate) fn render(report: &StatusReport, state: &DesiredState, cluster: &Cluster) -> String {
+pub(crate) fn render(
+    report: &StatusReport,
+    warnings: &[Warning],
+    state: &DesiredState,
+    cluster: &Cluster,
+) -> String {
     let gauges = recorder();
     with_local_recorder(&gauges, || {
         describe_gauge!("chisme_ready", "1 if the agent is ready");
@@ -18,10 +26,10 @@ pub(crate) fn render(report: &StatusReport, state: &DesiredState, cluster: &Clus
 
         describe_gauge!(
             "chisme_problems",
-            "Problems that `chisme status` lists, except failing checks"
+            "Problems that `chisme status` lists, except failing checks and lossy or flapping members"
         );
         // `chisme_local_services` has the failing services, which must not raise two alerts.
-        let problems = report.problems.len() - report.check_problems;
+        let problems = report.problems.len() - report.check_problems - report.member_problems;
         gauge!("chisme_problems").set(u32::try_from(problems).unwrap_or(u32::MAX));
 
         describe_gauge!("chisme_maintenance", "1 if the node is in maintenance");
@@ -40,9 +48,26 @@ pub(crate) fn render(report: &StatusReport, state: &DesiredState, cluster: &Clus
                 .increment(u8::from(service.is_slow()));
         }
 
+        set_bad_host_gauges(cluster, warnings);
         set_job_gauges(cluster);
     });
     gauges.handle().render()
+}
+
+/// Sets a gauge for each member that is lossy or flapping. Healthy members have no series.
+fn set_bad_host_gauges(cluster: &Cluster, warnings: &[Warning]) {
+    describe_gauge!(
+        "chisme_member_loss_ratio",
+        "Share of pings that a lossy member does not answer"
+    );
+    for (member, percent) in bad_hosts::lossy(&cluster.snapshot()) {
+        let labels = [("member", member.name.to_string())];
+        gauge!("chisme_member_loss_ratio", &labels).set(f64::from(percent) / 100.0);
+    }
+    describe_gauge!("chisme_member_returns", "How often a flapping member has come back in a row");
+    for (name, returns) in warnings.iter().filter_map(bad_hosts::flapping) {
+        gauge!("chisme_member_returns", "member" => name.to_string()).set(returns);
+    }
 }
 
 /// Sets the gauges of the jobs for which this node is a candidate.

@@ -1,5 +1,6 @@
 //! What the agent tells operators about itself.
 
+mod bad_hosts; // the members that are lossy or flapping
 pub(crate) mod gauges; // the metrics that each scrape computes
 pub(crate) mod metrics; // records the other metrics
 pub(crate) mod notices; // the latest incident of each kind

@@ -4,13 +4,15 @@
 //! this list. It is computed from the current state, so a problem ends with its cause. Past events
 //! belong in `notices` instead. Any client can read the list, so it must not contain secrets.
 //!
-//! The report puts the failing checks of services before this list. They have their own gauge.
+//! The report puts the failing checks of services and the [bad hosts](bad_hosts) before this list.
+//! They have their own gauges.
 
 use std::time::{Instant, SystemTime};
 
 use chisme::internal::{SeedOutcome, Status};
 use chisme::{NodeState, Snapshot};
 
+use super::bad_hosts;
 use super::notices::CUT_OFF_TEXT;
 use crate::agent::AgentState;
 use crate::agent::catalog::Listing;
@@ -48,7 +50,8 @@ pub(super) async fn list(
     if let Some(file) = &agent.token_file {
         problems.extend(file.read().await.problems.clone());
     }
-    problems.extend(status.warnings.iter().map(ToString::to_string));
+    let own_warnings = status.warnings.iter().filter(|one| bad_hosts::flapping(one).is_none());
+    problems.extend(own_warnings.map(ToString::to_string));
     problems.extend(member_limit(&snapshot, report, agent.max_members));
     problems.extend(unknown_records(&snapshot, report));
     problems.extend(agent.candidacies.problems());

@@ -6,7 +6,7 @@ use chisme::internal::{ClusterExt, SeedOutcome, SeedStatus};
 use chisme::seed::SeedError;
 use chisme::{MemberState, Stopped};
 
-use super::problems;
+use super::{bad_hosts, problems};
 use crate::agent::AgentState;
 use crate::api::health::Health;
 use crate::api::status::{KeyRow, SeedRow, StatusReport};
@@ -22,6 +22,7 @@ impl AgentState {
         let snapshot = self.cluster.snapshot();
         let desired = self.registry.state();
         let failures = desired.failures(output);
+        let bad_hosts = bad_hosts::problems(&snapshot, &status.warnings);
         let origins = self.origins.lock().clone();
 
         let mut down = 0;
@@ -61,7 +62,8 @@ impl AgentState {
             seeds: status.seeds.iter().map(|seed| seed_row(seed, output)).collect(),
             rejections,
             check_problems: failures.len(),
-            problems: failures,
+            member_problems: bad_hosts.len(),
+            problems: [failures, bad_hosts].concat(),
             blind_checks: desired.blind_checks(),
             notices: Vec::new(),
             counters: status.counters(),

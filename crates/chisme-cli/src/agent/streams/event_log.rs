@@ -68,6 +68,7 @@ impl EventLog {
             let peer = Some(change.peer.to_string());
             let mut line = self.line(at, change.event, peer, change.n, addrs.join(" "));
             line.down_cause = change.down_cause.as_ref().map(DownCause::from);
+            line.loss_percent = change.loss_percent;
             line.changes = change.changes;
             lines.push(line);
         }
@@ -120,6 +121,7 @@ impl EventLog {
             n,
             detail,
             down_cause: None,
+            loss_percent: None,
             changes: Vec::new(),
         }
     }

@@ -28,6 +28,8 @@ pub(crate) struct Change {
     pub(crate) addrs: Vec<SocketAddr>,
     /// The cause, if the member is down.
     pub(crate) down_cause: Option<DownCause>,
+    /// The measured loss, in a `Lossy` event.
+    pub(crate) loss_percent: Option<u8>,
     /// The details of an `Updated` event.
     pub(crate) changes: Vec<ChangeRow>,
     /// The number of members that are up after the change, including this node.
@@ -61,6 +63,8 @@ impl MemberDiff {
             | Event::Busy(member)
             | Event::Unreachable(member)
             | Event::Reachable(member)
+            | Event::Lossy(member)
+            | Event::LossEnded(member)
             | Event::Recovered(member) => self.update(member),
             Event::Down(member) | Event::Left(member) => self.end(member),
             _ => Vec::new(),
@@ -98,6 +102,7 @@ impl MemberDiff {
             before.as_ref().is_some_and(|before| before.state == MemberState::Suspect);
         let was_busy = before.as_ref().is_some_and(|before| before.is_busy);
         let was_unreachable = before.as_ref().is_some_and(is_unreachable);
+        let loss_before = before.as_ref().and_then(|before| before.loss_percent);
         let mut changes = Vec::new();
         match before {
             None => events.push(EventKind::Up),
@@ -122,6 +127,11 @@ impl MemberDiff {
             (false, true) => events.push(EventKind::Unreachable),
             (true, false) => events.push(EventKind::Reachable),
             _ => {}
+        }
+        match member.loss_percent {
+            loss if loss == loss_before => {}
+            Some(_) => events.push(EventKind::Lossy),
+            None => events.push(EventKind::LossEnded),
         }
         changes.extend(events.into_iter().map(|event| self.change(event, member)));
         changes
@@ -149,6 +159,7 @@ impl MemberDiff {
 
     fn change(&self, event: EventKind, member: &Member) -> Change {
         Change {
+            loss_percent: member.loss_percent.filter(|_| event == EventKind::Lossy),
             event,
             peer: member.name.clone(),
             addrs: member.addrs().collect(),

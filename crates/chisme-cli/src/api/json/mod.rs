@@ -42,10 +42,15 @@ pub(crate) struct Member {
     #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub(crate) addrs: Vec<SocketAddr>,
     /// `unverified`, `translated` or `unreachable` if the member has services and no address is
-    /// known to work. Absent otherwise.
+    /// known to work, and `lossy` if it loses many of the queried node's packets. Absent otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) reachability: Option<String>,
+    /// The share of the queried node's pings that a lossy member does not answer. It stays present
+    /// if the member becomes unreachable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(crate) loss_percent: Option<u8>,
     /// The address at which the local host reaches this member's services. Present only for the
     /// queried node, if it advertises a NAT address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -166,6 +171,7 @@ impl Member {
                 Reachability::Reachable => None,
                 other => Some(other.to_string()),
             },
+            loss_percent: member.loss_percent,
             host_ip: member.service_ips().find(|&ip| member.addrs().all(|addr| addr.ip() != ip)),
             family: family(member).to_owned(),
             since: member.since,

@@ -40,9 +40,9 @@ fn event_text(event: &EventLine, has_colours: bool) -> String {
         line.push(' ');
         line.push_str(part);
     }
-    if let Some(cause) = &event.down_cause {
+    if let Some(reason) = event.reason() {
         line.push_str(": ");
-        line.push_str(&cause.text);
+        line.push_str(&reason);
     }
     for (index, change) in event.changes.iter().enumerate() {
         line.push_str(if index == 0 { ": " } else { "; " });
@@ -67,6 +67,7 @@ mod tests {
             n: 2,
             detail: Some("10.0.0.7:4747".to_owned()),
             down_cause: None,
+            loss_percent: None,
             changes: Vec::new(),
         };
         assert_eq!(

@@ -208,6 +208,7 @@ mod tests {
             rejections: BTreeMap::from([("unknown_key".to_owned(), 12)]),
             problems: Vec::new(),
             check_problems: 0,
+            member_problems: 0,
             blind_checks: Vec::new(),
             notices: vec![Notice {
                 at: "2026-11-23T15:00:00.000Z".to_owned(),

@@ -173,8 +173,8 @@ fn lines(
         }
         let at = UNIX_EPOCH + Duration::from_nanos(event.t);
         let mut about = event.peer.as_ref().or(event.detail.as_ref()).cloned().unwrap_or_default();
-        if let Some(cause) = &event.down_cause {
-            about = format!("{about}: {}", cause.text);
+        if let Some(reason) = event.reason() {
+            about = format!("{about}: {reason}");
         }
         lines.push(format!(
             "{:>8} ago  {} {}",

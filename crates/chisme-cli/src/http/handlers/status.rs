@@ -83,8 +83,12 @@ pub(crate) async fn page() -> Response {
 pub(crate) async fn metrics(State(shared): State<HandlerState>) -> Result<Response, Panicked> {
     let report = report(shared.clone()).await?;
     let mut text = shared.agent.metrics.render();
-    if let Ok(report) = report {
-        text += &gauges::render(&report, &shared.agent.registry.state(), &shared.agent.cluster);
+    let cluster = &shared.agent.cluster;
+    if let Ok(report) = report
+        && let Ok(diagnostics) = cluster.diagnostics().await
+    {
+        let state = shared.agent.registry.state();
+        text += &gauges::render(&report, &diagnostics.warnings, &state, cluster);
     }
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response())
 }
