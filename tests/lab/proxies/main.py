@@ -70,6 +70,11 @@ def passing_backends(port):
     return {row["Node"]["Address"] for row in rows}
 
 
+def has_lossy_member():
+    members = json.loads(get("http://127.0.0.1:4780/v1/members"))
+    return any("loss_percent" in member for member in members)
+
+
 RUN_COMMAND = shlex.split(recipe("chisme run --service billing").replace("\\\n", ""))
 TAGS = [word for word in RUN_COMMAND if word.startswith("traefik.")]
 
@@ -194,9 +199,9 @@ class Load:
         own = [one for one in self.requests if one.proxy == proxy and one.sent > sent_after]
         return sum(one.has_failed for one in own)
 
-    def affected(self, proxy):
+    def affected(self, proxy, sent_after=0.0):
         """Counts the requests that have failed, or have waited for a connection timeout."""
-        own = [one for one in self.requests if one.proxy == proxy]
+        own = [one for one in self.requests if one.proxy == proxy and one.sent > sent_after]
         return sum(one.has_failed or one.seconds >= CONNECT_TIMEOUT for one in own)
 
 
@@ -330,6 +335,15 @@ def run_in_sandbox():
         time.sleep(20)
     hosts[3].set_rules([])
     until_all_backends_are_back()
+    with load("a backend loses 70 % of its packets for a minute") as lossy:
+        loss_began = time.monotonic()
+        hosts[3].set_rules(["iifname != lo numgen random mod 100 < 70 drop"])
+        wait_until("the agent finds the host lossy", has_lossy_member)
+        loss_found = time.monotonic()
+        time.sleep(max(60 - (loss_found - loss_began), 0))
+    print(f"the lossy host was found after {loss_found - loss_began:.1f} s")
+    hosts[3].set_rules([])
+    until_all_backends_are_back()
     # The load during each death, and the moment from which the host was unreachable.
     deaths = []
     for host in [*BACKENDS, *BACKENDS]:
@@ -356,6 +370,8 @@ def run_in_sandbox():
         if proxy != "old-nginx":
             assert own_restart.failed(proxy) == 0, f"{proxy} has lost its backends with its agent"
         assert unreachable.affected(proxy) == 0, f"{proxy} has used an unreachable backend"
+        late = lossy.affected(proxy, sent_after=loss_found + PROXY_DELAY)
+        assert late == 0, f"{proxy} has used a lossy backend"
         # The backends close each connection after one request, so a later request needs a new one.
         lost = sum(death.failed(proxy, sent_after=moment) for death, moment in deaths)
         assert lost == 0, f"{proxy} has lost {lost} requests that were sent after a host died"
@@ -365,6 +381,8 @@ def run_in_sandbox():
         for proxy in ["traefik", "haproxy"]:
             saved = crash.affected(f"{proxy}-consul") - crash.affected(proxy)
             print(f"{proxy} fewer delays than with Consul = {saved}", file=figures)
+            saved = lossy.affected(f"{proxy}-consul") - lossy.affected(proxy)
+            print(f"{proxy} fewer delays under loss than with Consul = {saved}", file=figures)
 
 
 def main():
