@@ -13,8 +13,8 @@ use crate::{Cluster, Stopped};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Diagnostics {
-    /// The lasting conditions that need attention, such as a blocked port or a flapping member. Empty
-    /// if none is known.
+    /// The lasting conditions that need attention, such as a blocked port or a flapping member.
+    /// Empty if none is known.
     pub warnings: Vec<Warning>,
     /// One entry per seed or seed source.
     pub seeds: Vec<SeedReport>,

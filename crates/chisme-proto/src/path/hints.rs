@@ -17,8 +17,8 @@ use crate::{Instant, Usage};
 /// forwards such a hint after half that time, because the sender's wait may have begun earlier.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// How long copies of a hint may still be on their way. Meanwhile a different finding about the same
-/// member is dropped, or the two hints would keep replacing each other.
+/// How long copies of a hint may still be on their way. Meanwhile a different finding about the
+/// same member is dropped, or the two hints would keep replacing each other.
 const SPREAD_TIME: Duration = Duration::from_secs(2);
 
 /// A node sends or forwards one hint in this many seconds, after a burst of [`HINT_BURST`]. Each

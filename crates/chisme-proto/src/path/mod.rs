@@ -14,7 +14,7 @@ use rand::RngExt;
 use crate::context::Context;
 
 /// Returns a random delay of up to `per_member` for each up member. It spreads out a test that all
-/// nodes start for the same reason, so that the tested member's load does not grow with the cluster.
+/// nodes start for the same reason, so that the member's load does not grow with the cluster.
 fn spread(per_member: Duration, cx: &mut Context<'_>) -> Duration {
     let members = u32::try_from(cx.members.up()).unwrap_or(u32::MAX);
     per_member * cx.rng.random_range(0..=members)

@@ -71,9 +71,9 @@ pub enum Event {
     Unreachable(Member),
     /// An unreachable member is directly reachable again.
     Reachable(Member),
-    /// A member with services loses many more packets than this node's other peers, so lookups leave
-    /// its instances out. The event is repeated when the [measured loss](Member::loss_percent) has
-    /// moved by ten percentage points.
+    /// A member with services loses many more packets than this node's other peers, so lookups
+    /// leave its instances out. The event is repeated when the
+    /// [measured loss](Member::loss_percent) has moved by ten percentage points.
     Lossy(Member),
     /// A member is no longer lossy.
     LossEnded(Member),

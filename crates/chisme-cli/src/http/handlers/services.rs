@@ -51,8 +51,8 @@ pub(crate) async fn services(State(shared): State<HandlerState>, _: NoFilter) ->
 /// List the instances of a service that should get requests.
 ///
 /// Suspected and unreachable instances are left out, unless they are more than half. So are slow
-/// and lossy instances, and then `--prefer` applies. Local instances come first, then the others in
-/// random order. While the agent is joining, the status is 503. If there are no other instances, the
+/// and lossy ones, and then `--prefer` applies. Local instances come first, the others in random
+/// order. While the agent is joining, the status is 503. If there are no other instances, the
 /// response has the last known ones while this agent is cut off, and those whose agent is
 /// restarting.
 #[cfg_attr(test, utoipa::path(

@@ -212,6 +212,10 @@ impl LossCounts {
             }
             return false;
         }
+        // A lossy member must keep its counts, because nothing else would clear it.
+        if is_lossy {
+            return true;
+        }
         let Stage::Doubted { unanswered } = count.stage else { return true };
         unanswered >= UNANSWERED_COPIES
             && self.own_counts.allow_many(OWN_COUNT_INTERVAL_SECS.into(), cx.now)
@@ -284,8 +288,8 @@ impl Count {
     }
 }
 
-/// Returns whether this node reads its datagrams late. The shortest delay tells that best, because a
-/// lossy member's answers take long too.
+/// Returns whether this node reads its datagrams late. The shortest delay tells that best, because
+/// a lossy member's answers take long too.
 fn is_late(cx: &Context<'_>) -> bool {
     cx.local.health.shortest_delay() >= cx.config.detector.probe_timeout
 }
