@@ -160,7 +160,8 @@ fn loss_on_all_paths_marks_hardly_anybody() {
             let mut cluster = cluster(nodes, seed);
             let (since, before) = (cluster.now(), cluster.datagrams_sent());
             cluster.loss(loss);
-            for _ in 0..300 {
+            // A small cluster runs longer, or a single mark by chance would exceed the limit.
+            for _ in 0..4_800 / nodes {
                 cluster.run_for(secs(1));
                 for member in cluster.running().iter().flat_map(|node| cluster.members(node)) {
                     pairs += 1;

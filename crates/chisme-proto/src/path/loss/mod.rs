@@ -66,7 +66,7 @@ struct Count {
     stage: Stage,
     /// Whether another node has found the member lossy.
     is_hinted: bool,
-    /// How many unclear counts have come directly before this one.
+    /// How many undecided counts have come directly before this one.
     repeats: u8,
     /// The smoothed loss in percent, if the member is lossy.
     estimate: Option<u8>,
@@ -232,12 +232,33 @@ impl LossCounts {
     ) -> Outcome {
         self.lossy_controls = answers.are_controls_lossy().then_some(cx.now);
         let member = count.member;
+        if let Some(shown) = entry.loss_percent() {
+            let unchanged = Outcome { member, verdict, loss_percent: Some(shown) };
+            // A late answer is no sign of a repair.
+            if verdict == Verdict::Slow {
+                self.recount_later(count, cx);
+                return unchanged;
+            }
+            // A lossy member is counted so often that one good count may be chance.
+            let is_flawless = answers.of_member >= answers.sent();
+            if verdict == Verdict::Fine && !is_flawless && count.repeats == 0 {
+                self.insert(
+                    Count { due: cx.now, stage: Stage::Scheduled, repeats: 1, ..count },
+                    cx,
+                );
+                return unchanged;
+            }
+        }
         if matches!(verdict, Verdict::Fine | Verdict::Slow) {
             return Outcome { member, verdict, loss_percent: None };
         }
         // A suspect may be frozen or dead, which is for the failure detector to decide. But a very
         // lossy member is suspect much of the time, so one node's finding lifts that doubt for all.
         if !entry.is_alive() && !count.is_hinted {
+            verdict = Verdict::Unclear;
+        }
+        // On a network that loses datagrams everywhere, one count is not enough.
+        if answers.are_controls_noisy() && count.repeats == 0 {
             verdict = Verdict::Unclear;
         }
         let measured = answers.loss_percent();

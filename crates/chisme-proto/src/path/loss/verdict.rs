@@ -75,6 +75,11 @@ impl Answers {
         (PINGS.saturating_sub(self.of_member) * 100 / PINGS) as u8
     }
 
+    /// Returns whether the control group has lost enough pings for chance to play a part.
+    pub(super) const fn are_controls_noisy(self) -> bool {
+        self.of_controls < PINGS - FINE_DEFICIT
+    }
+
     /// Returns whether the control group has answered so few pings that no member could be found
     /// lossy. Then this node's own link, or the whole network, loses datagrams.
     pub(super) const fn are_controls_lossy(self) -> bool {
@@ -93,7 +98,8 @@ mod tests {
     /// Returns the probability of exactly `answers` answers if each ping gets one with `chance`.
     fn binomial(answers: u32, chance: f64) -> f64 {
         let ways: f64 = (0..answers).map(|n| f64::from(PINGS - n) / f64::from(n + 1)).product();
-        ways * chance.powf(answers.into()) * (1.0 - chance).powf((PINGS - answers).into())
+        let outcomes = (0..PINGS).map(|n| if n < answers { chance } else { 1.0 - chance });
+        ways * outcomes.product::<f64>()
     }
 
     /// Sums up the probabilities of all counts that end with one of `verdicts`.
