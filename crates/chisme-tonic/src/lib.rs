@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Each request goes to one instance of the [best group](select::best), chosen by weight. That
-//! leaves out suspected, unreachable and slow instances, and follows the node's
+//! leaves out suspected, unreachable, lossy and slow instances, and follows the node's
 //! [preference](chisme::Builder::prefer). Without any instance, a request fails immediately with
 //! `Unavailable`. A draining instance receives no new requests, and finishes those in flight.
 //!

@@ -35,8 +35,8 @@ fn describe_lossy(member: &Member, percent: u8) -> String {
     let name = &member.name;
     format!(
         "{name} is lossy: it leaves {percent}% of this node's pings unanswered, far more than the \
-         other members do, so lookups avoid its instances. Check its host's cable, network card and \
-         switch port, and whether its connection tracking table is full"
+         other members do, so lookups prefer other instances. Check its host's cable, network card \
+         and switch port, and whether its connection tracking table is full"
     )
 }
 
