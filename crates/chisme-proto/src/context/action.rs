@@ -40,6 +40,8 @@ pub(crate) enum Action {
     /// Probe all of a member's addresses to find a path. Used when the member has no path yet or
     /// its path has stopped working.
     FindPath(Id),
+    /// Count the losses on the path to a member that is alive, but has answered no probe.
+    CountLosses(Id),
     /// Dial addresses to compare membership views. If `member` is set, the dials count toward the
     /// rate limit on unsolicited datagrams to that member.
     Dial { addrs: Vec<SocketAddr>, member: Option<Id> },

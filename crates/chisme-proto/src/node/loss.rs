@@ -5,26 +5,35 @@
 use std::time::Duration;
 
 use super::{Components, Node};
-use crate::Event;
 use crate::context::Context;
 use crate::membership::{Entry, Peer};
 use crate::path::loss::{Outcome, Verdict};
-use crate::path::reachability::ROUNDS as TEST_ROUNDS;
 use crate::types::Id;
 use crate::wire::{Finding, Hint};
+
+/// How many copies of a probe must be unanswered to start a count. With one, a network that loses
+/// 1 % of its datagrams would be counted all the time.
+const UNANSWERED_COPIES: u32 = 2;
 
 impl Node {
     /// Handles a member's direct answer to a probe or an address test that was sent `copies` times.
     /// The answer has been on its way for at most `delay`.
     pub(super) fn answered_after(&mut self, id: Id, copies: u32, delay: Duration) {
         let Some(entry) = self.member_with_services(&id) else { return };
-        let mut unanswered = copies.saturating_sub(1);
-        if entry.is_unreachable() {
-            unanswered += u32::from(TEST_ROUNDS);
-        }
+        // An unreachable member has left a whole test unanswered.
+        let has_missed_copies = copies > UNANSWERED_COPIES || entry.is_unreachable();
         // The other copies may only be waiting in the queue of an overloaded member.
-        if delay < self.components.verifier.probe_timeout(&id, &self.config.detector) {
-            self.run(|components, cx| components.loss_counts.probe_answered(id, unanswered, cx));
+        let is_timely = delay < self.components.verifier.probe_timeout(&id, &self.config.detector);
+        if has_missed_copies && is_timely {
+            self.run(|components, cx| components.loss_counts.doubt(id, cx));
+        }
+    }
+
+    /// Handles a member that has refuted this node's suspicion before it has answered the probe.
+    /// That is no news if the member is unreachable.
+    pub(super) fn refuted_without_answer(&mut self, id: Id) {
+        if self.member_with_services(&id).is_some_and(|entry| !entry.is_unreachable()) {
+            self.run(|components, cx| components.loss_counts.doubt(id, cx));
         }
     }
 
@@ -41,7 +50,7 @@ impl Node {
     pub(super) fn run_loss_counts(&mut self) {
         while let Some(outcome) = self.run(Components::next_loss_outcome) {
             let events = self.members.set_loss(&outcome.member, outcome.loss_percent);
-            self.run(|components, cx| components.pass_on(outcome, &events, cx));
+            self.run(|components, cx| components.pass_on(outcome, cx));
             self.emit_events(events);
         }
     }
@@ -64,18 +73,27 @@ impl Components {
         self.loss_counts.next_outcome(|id| self.verifier.probe_timeout(id, settings), cx)
     }
 
-    /// Tells the other members what a count has found. `events` are the changes that it has caused.
-    fn pass_on(&mut self, outcome: Outcome, events: &[Event], cx: &mut Context<'_>) {
+    /// Tells the other members what a count has found.
+    fn pass_on(&mut self, outcome: Outcome, cx: &mut Context<'_>) {
         let Some(member) = cx.members.get(&outcome.member) else { return };
         match outcome.verdict {
-            Verdict::Lossy if events.is_empty() => self.hints.repeat_lossy(member, cx),
-            Verdict::Lossy => self.hints.announce(member, Finding::Lossy, cx),
-            Verdict::Fine if !events.is_empty() => self.hints.announce(member, Finding::Fine, cx),
+            Verdict::Fine if outcome.was_lossy => {
+                self.hints.announce(member, Finding::Fine, cx);
+                return;
+            }
+            Verdict::Lossy => {}
             Verdict::Silent if !member.is_unreachable() => {
-                self.hints.announce(member, Finding::Lossy, cx);
                 self.address_tests.start_now(outcome.member, cx);
             }
-            Verdict::Fine | Verdict::Slow | Verdict::Unclear | Verdict::Silent => {}
+            _ => return,
+        }
+        let has_reported = if outcome.was_lossy {
+            self.hints.repeat_lossy(member, cx)
+        } else {
+            self.hints.announce(member, Finding::Lossy, cx)
+        };
+        if has_reported {
+            self.loss_counts.become_reporter(&outcome.member, cx);
         }
     }
 
@@ -83,8 +101,10 @@ impl Components {
     /// zone, because each node that fails to reach the member goes on to test its neighbours.
     pub(super) fn announce_unreachable(&mut self, id: Id, cx: &mut Context<'_>) {
         let Some(member) = cx.members.get(&id) else { return };
-        let is_first = self.address_tests.note_unreachable(cx.now);
-        if is_first && member.loss_percent().is_none() && self.loss_counts.can_judge(cx) {
+        if member.loss_percent().is_some() {
+            return;
+        }
+        if self.address_tests.note_unreachable(cx.now) && self.loss_counts.can_judge(cx) {
             self.hints.announce(member, Finding::Unreachable, cx);
         }
     }
@@ -102,6 +122,7 @@ impl Components {
                     self.address_tests.start_soon(id, cx);
                 }
             }
+            Finding::Lossy if is_lossy => self.loss_counts.stop_being_reporter(&id),
             _ if is_lossy || !self.loss_counts.can_judge(cx) => {}
             Finding::Lossy => self.loss_counts.follow_hint(id, cx),
             Finding::Unreachable

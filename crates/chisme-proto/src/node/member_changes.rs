@@ -171,6 +171,8 @@ impl Components {
             && let Some(member) = cx.members.get(&change.id)
         {
             self.security.windows.note_member(member.hash(), change.id.session);
+            self.loss_counts.end(change.id.index);
+            self.hints.forget(change.id.index);
         }
         self.schedule.start(cx);
         self.swim.on_change(change, spread, cx);

@@ -32,7 +32,7 @@ impl Node {
     /// broken.
     pub(super) fn answered_through_relay(&mut self, id: Id) {
         if self.member_with_services(&id).is_some_and(|entry| !entry.is_unreachable()) {
-            self.run(|components, cx| components.address_tests.start_now(id, cx));
+            self.run(|components, cx| components.address_tests.start_patiently(id, cx));
         }
     }
 

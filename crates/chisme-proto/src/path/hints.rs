@@ -51,19 +51,25 @@ impl Hints {
         self.recent.remove(&index);
     }
 
-    /// Broadcasts this node's new finding, unless the cluster has had it already.
-    pub(crate) fn announce(&mut self, member: &Entry, finding: Finding, cx: &mut Context<'_>) {
-        self.send(member, finding, REPEAT_INTERVAL, cx);
+    /// Broadcasts this node's new finding, unless the cluster has had it already. Returns whether
+    /// the hint has gone out.
+    pub(crate) fn announce(
+        &mut self,
+        member: &Entry,
+        finding: Finding,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        self.send(member, finding, REPEAT_INTERVAL, cx)
     }
 
     /// Broadcasts again that a member is lossy, for the nodes that have missed it or have joined
     /// since. So that new findings have room, it does that only if there has been no hint for a
-    /// while, or to contradict a node whose count has passed the member by chance.
-    pub(crate) fn repeat_lossy(&mut self, member: &Entry, cx: &mut Context<'_>) {
+    /// while, or if the last one about the member says something else.
+    pub(crate) fn repeat_lossy(&mut self, member: &Entry, cx: &mut Context<'_>) -> bool {
         let is_quiet = self.recent.values().all(|&(_, at)| cx.now - at >= REPEAT_INTERVAL);
-        if is_quiet || matches!(self.recent.get(&member.id().index), Some((Finding::Fine, _))) {
-            self.announce(member, Finding::Lossy, cx);
-        }
+        let last = self.recent.get(&member.id().index);
+        let is_contradicted = last.is_some_and(|&(finding, _)| finding != Finding::Lossy);
+        (is_quiet || is_contradicted) && self.announce(member, Finding::Lossy, cx)
     }
 
     /// Forwards another node's hint. Returns `false` if it is a copy, or over the rate limit.
@@ -87,7 +93,12 @@ impl Hints {
         self.recent.retain(|_, (_, at)| cx.now - *at < REPEAT_INTERVAL);
         let index = member.id().index;
         if let Some(&(last, at)) = self.recent.get(&index) {
-            let wait = if last == finding { interval } else { SPREAD_TIME };
+            let wait = match (last, finding) {
+                // A very lossy member is often found unreachable first.
+                (Finding::Unreachable, Finding::Lossy) => Duration::ZERO,
+                _ if last == finding => interval,
+                _ => SPREAD_TIME,
+            };
             if cx.now - at < wait {
                 return false;
             }

@@ -20,9 +20,14 @@ use crate::membership::Entry;
 use crate::types::{Id, Index};
 use crate::{Instant, Usage};
 
-/// The maximum number of probe rounds per test. At 30 % packet loss, a working address fails one
+/// The usual number of probe rounds per test. At 30 % packet loss, a working address fails one
 /// test in 800.
-pub(crate) const ROUNDS: u8 = 10;
+const ROUNDS: u8 = 10;
+
+/// The number of rounds if a failed probe is the only sign of trouble. Loss causes many such tests,
+/// and of these one in 48,000 fails. They also outlast the queue of an overloaded member, which the
+/// hint after a failed test would flood with the tests of all other nodes.
+const PATIENT_ROUNDS: u8 = 16;
 
 /// How much each up member adds to the maximum random delay before a test. With this value, a new
 /// node tests about 200 members per second and is tested at the same rate.
@@ -69,6 +74,7 @@ struct Test {
     member: Id,
     /// The number of rounds sent so far.
     rounds: u8,
+    max_rounds: u8,
     /// When the first round was sent.
     started: Instant,
     due: Instant,
@@ -116,7 +122,13 @@ impl AddressTests {
     /// Records that a member has become unreachable. Returns whether it is the first for a while,
     /// as opposed to one that the [follow-up tests](Self::follow_up) have found.
     pub(crate) fn note_unreachable(&mut self, now: Instant) -> bool {
-        self.last_unreachable.replace(now).is_none_or(|last| now - last >= FOLLOW_UP_INTERVAL)
+        let is_first = !self.has_recent_failure(now);
+        self.last_unreachable = Some(now);
+        is_first
+    }
+
+    fn has_recent_failure(&self, now: Instant) -> bool {
+        self.last_unreachable.is_some_and(|last| now - last < FOLLOW_UP_INTERVAL)
     }
 
     /// Starts a test after a random delay. All nodes learn of a new service at once, and would
@@ -130,6 +142,16 @@ impl AddressTests {
         if !self.is_running(&member) {
             self.start_at(member, cx.now, cx);
         }
+    }
+
+    /// Like [`Self::start_now`], for a member that has answered a probe only through a relay.
+    pub(crate) fn start_patiently(&mut self, member: Id, cx: &mut Context<'_>) {
+        if self.is_running(&member) {
+            return;
+        }
+        let max_rounds = if self.has_recent_failure(cx.now) { ROUNDS } else { PATIENT_ROUNDS };
+        self.remove(member.index);
+        self.insert(Test { max_rounds, ..Test::new(member, cx.now) }, cx);
     }
 
     /// Tests a few more members after one has become unreachable, or reachable again, because a
@@ -201,7 +223,7 @@ impl AddressTests {
                 test.started = cx.now;
             }
             let open = remaining_addresses(entry, &test, cx);
-            if open.is_empty() || test.rounds == ROUNDS {
+            if open.is_empty() || test.rounds == test.max_rounds {
                 return Some(Step::Conclude(test.member, open));
             }
             let probes: Vec<_> =
@@ -225,7 +247,7 @@ impl AddressTests {
 
     fn start_at(&mut self, member: Id, due: Instant, cx: &mut Context<'_>) {
         self.remove(member.index);
-        self.insert(Test { member, rounds: 0, started: due, due }, cx);
+        self.insert(Test::new(member, due), cx);
     }
 
     fn take_due(&mut self, cx: &mut Context<'_>) -> Option<Test> {
@@ -247,6 +269,12 @@ impl AddressTests {
         self.tests.insert(test.member.index, test);
         self.due.insert((test.due, test.member.index));
         cx.timers.set_earlier(Timer::AddressTests, test.due);
+    }
+}
+
+impl Test {
+    const fn new(member: Id, due: Instant) -> Self {
+        Self { member, rounds: 0, max_rounds: ROUNDS, started: due, due }
     }
 }
 

@@ -175,9 +175,14 @@ impl Verifier {
 
 /// Broadcasts a member's refutation if another node made the accusation, because the accuser may
 /// have missed it. Without this, the views in the `short-split-loss` scenario take 30 % longer to
-/// converge.
+/// converge. If this node made the accusation, asks for a count of lost datagrams.
 pub(super) fn refuted(verification: &Verification, cx: &mut Context<'_>) {
     if matches!(verification.state, State::Probing | State::Confirming(_)) {
         cx.act(Action::Broadcast(verification.id));
+    }
+    // A member that loses 85 % both ways may otherwise go uncounted for 25 s, because its
+    // refutations arrive through other members before it has answered any probe.
+    if verification.has_suspected && verification.facts.answered_late.is_none() {
+        cx.act(Action::CountLosses(verification.id));
     }
 }

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use self::pings::{Pings, ROUNDS_PER_TIMEOUT, has_controls};
-use self::verdict::Answers;
 pub(crate) use self::verdict::Verdict;
+use self::verdict::{Answers, Prior};
 use super::{spread, times};
 use crate::context::{Context, Timer};
 use crate::limit::{Rate, TokenBucket};
@@ -20,10 +20,6 @@ use crate::membership::Entry;
 use crate::types::{Id, Index};
 use crate::wire::Token;
 use crate::{Detector, Instant, Usage};
-
-/// How many copies of a probe must stay unanswered to start a count. With one, a network that loses
-/// 1 % of its datagrams would be counted all the time.
-const UNANSWERED_COPIES: u32 = 2;
 
 /// How often this node's own probes may start a count. Two counts may start at once.
 const OWN_COUNT_INTERVAL_SECS: u32 = 30;
@@ -43,7 +39,7 @@ const SPREAD_PER_MEMBER: Duration = Duration::from_millis(20);
 const RECOUNT_WAIT: Duration = Duration::from_secs(4);
 
 /// How much each up member adds to the random part of that wait. All nodes together then count a
-/// lossy member at most twice a second, and the first that sees it repaired tells the others.
+/// lossy member about twice a second, and the first that sees it repaired tells the others.
 const RECOUNT_SPREAD_PER_MEMBER: Duration = Duration::from_secs(1);
 
 /// By how many percentage points the estimate of a member's loss must move before users see it.
@@ -63,23 +59,19 @@ pub(crate) struct LossCounts {
 struct Count {
     member: Id,
     due: Instant,
-    stage: Stage,
+    /// `None` until the count begins.
+    pings: Option<Pings>,
+    /// When unanswered copies of a probe have asked for the count, unless it has another reason.
+    doubted: Option<Instant>,
     /// Whether another node has found the member lossy.
     is_hinted: bool,
+    /// Whether the last hint that the member is lossy was this node's. It may then be the only node
+    /// that sees the loss, and so it cannot rely on the others to notice the repair.
+    is_reporter: bool,
     /// How many undecided counts have come directly before this one.
     repeats: u8,
     /// The smoothed loss in percent, if the member is lossy.
     estimate: Option<u8>,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Stage {
-    /// Copies of a probe are unanswered. Their answers may only be late, as a distant member's are.
-    Doubted {
-        unanswered: u32,
-    },
-    Scheduled,
-    Running(Pings),
 }
 
 /// The result of a count.
@@ -87,6 +79,7 @@ enum Stage {
 pub(crate) struct Outcome {
     pub(crate) member: Id,
     pub(crate) verdict: Verdict,
+    pub(crate) was_lossy: bool,
     /// The loss to show from now on, or `None` if the member is not lossy.
     pub(crate) loss_percent: Option<u8>,
 }
@@ -112,24 +105,37 @@ impl LossCounts {
         !is_late(cx) && self.lossy_controls.is_none_or(|at| cx.now - at > LOSSY_NETWORK_MEMORY)
     }
 
-    /// Handles a direct answer to a probe, of which `unanswered` earlier copies have had none.
-    pub(crate) fn probe_answered(&mut self, member: Id, unanswered: u32, cx: &mut Context<'_>) {
-        if unanswered >= UNANSWERED_COPIES && !self.has_count(&member) {
+    /// Schedules a count for a member that is alive, although copies of a probe have had no answer.
+    /// It waits a probe timeout, because their answers may only be late.
+    pub(crate) fn doubt(&mut self, member: Id, cx: &mut Context<'_>) {
+        let is_lossy = cx.members.get(&member).and_then(Entry::loss_percent).is_some();
+        if !is_lossy && !self.has_count(&member) {
             let due = cx.now + cx.config.detector.probe_timeout;
-            self.insert(
-                Count { stage: Stage::Doubted { unanswered }, ..Count::new(member, due) },
-                cx,
-            );
+            self.insert(Count { doubted: Some(cx.now), ..Count::new(member, due) }, cx);
         }
     }
 
-    /// Handles a direct answer to a further copy of a probe.
+    /// Drops a count that a doubt has started, because a further copy has been answered. The member
+    /// is then distant or overloaded. Without this, 30 overloaded nodes have a third more Downs.
     pub(crate) fn copy_answered(&mut self, member: &Id) {
-        if let Some(count) = self.counts.get_mut(&member.index)
-            && let Stage::Doubted { unanswered } = &mut count.stage
-        {
-            *unanswered = unanswered.saturating_sub(1);
+        if self.doubted(member).is_some() {
+            self.end(member.index);
         }
+    }
+
+    /// Handles the answer to an Echo that has looked for a path or tested an address. It is a
+    /// further copy only if it was sent before the doubt arose.
+    pub(crate) fn echo_answered(&mut self, member: &Id, round_trip: Duration, now: Instant) {
+        if self.doubted(member).is_some_and(|since| now - since <= round_trip) {
+            self.end(member.index);
+        }
+    }
+
+    /// Returns when a count's doubt arose, until the count's own pings show how quickly the member
+    /// answers.
+    fn doubted(&self, member: &Id) -> Option<Instant> {
+        let count = self.counts.get(&member.index)?;
+        count.doubted.filter(|_| count.pings.is_none_or(|pings| pings.answers.of_member == 0))
     }
 
     pub(crate) fn has_count(&self, member: &Id) -> bool {
@@ -147,10 +153,10 @@ impl LossCounts {
     pub(crate) fn follow_hint(&mut self, member: Id, cx: &mut Context<'_>) {
         let known = self.counts.get(&member.index).filter(|count| count.member == member);
         let count = match known {
-            Some(count) if matches!(count.stage, Stage::Running(_)) => *count,
+            Some(count) if count.pings.is_some() => *count,
             _ => Count::new(member, cx.now + spread(SPREAD_PER_MEMBER, cx)),
         };
-        self.insert(Count { is_hinted: true, repeats: 0, ..count }, cx);
+        self.insert(Count { is_hinted: true, doubted: None, ..count }, cx);
     }
 
     pub(crate) fn end(&mut self, index: Index) {
@@ -159,7 +165,7 @@ impl LossCounts {
 
     pub(crate) fn handle_echo_reply(&mut self, token: Token) {
         for count in self.counts.values_mut() {
-            if let Stage::Running(pings) = &mut count.stage {
+            if let Some(pings) = &mut count.pings {
                 pings.handle_echo_reply(token);
             }
         }
@@ -179,21 +185,23 @@ impl LossCounts {
             if !entry.is_up() || !entry.has_services() {
                 continue;
             }
-            let mut pings = match count.stage {
-                Stage::Running(pings) => pings,
-                _ if !has_controls(member, cx) => {
-                    return Some(Outcome { member, verdict: Verdict::Fine, loss_percent: None });
+            let mut pings = match count.pings {
+                Some(pings) => pings,
+                None if !has_controls(member, cx) => {
+                    let was_lossy = entry.loss_percent().is_some();
+                    let verdict = Verdict::Fine;
+                    return Some(Outcome { member, verdict, was_lossy, loss_percent: None });
                 }
-                _ if self.may_begin(count, entry, cx) => Pings::new(cx),
-                _ => continue,
+                None if self.may_begin(count, entry, cx) => Pings::new(cx),
+                None => continue,
             };
-            if let Some(verdict) = pings.answers.verdict() {
+            if let Some(verdict) = pings.answers.verdict(count.prior(entry)) {
                 return Some(self.conclude(count, entry, pings.answers, verdict, cx));
             }
             pings.send_round(member, cx);
             // A short `down_after` must not turn a brief pause or burst into a finding.
             let timeout = probe_timeout(&member).max(Detector::default().probe_timeout);
-            count.stage = Stage::Running(pings);
+            count.pings = Some(pings);
             count.due = cx.now + timeout / ROUNDS_PER_TIMEOUT;
             self.insert(count, cx);
         }
@@ -212,13 +220,8 @@ impl LossCounts {
             }
             return false;
         }
-        // A lossy member must keep its counts, because nothing else would clear it.
-        if is_lossy {
-            return true;
-        }
-        let Stage::Doubted { unanswered } = count.stage else { return true };
-        unanswered >= UNANSWERED_COPIES
-            && self.own_counts.allow_many(OWN_COUNT_INTERVAL_SECS.into(), cx.now)
+        count.doubted.is_none()
+            || self.own_counts.allow_many(OWN_COUNT_INTERVAL_SECS.into(), cx.now)
     }
 
     /// Ends a count, and schedules the next one if the member needs it.
@@ -227,65 +230,59 @@ impl LossCounts {
         count: Count,
         entry: &Entry,
         answers: Answers,
-        mut verdict: Verdict,
+        verdict: Verdict,
         cx: &mut Context<'_>,
     ) -> Outcome {
         self.lossy_controls = answers.are_controls_lossy().then_some(cx.now);
         let member = count.member;
-        if let Some(shown) = entry.loss_percent() {
-            let unchanged = Outcome { member, verdict, loss_percent: Some(shown) };
-            // A late answer is no sign of a repair.
-            if verdict == Verdict::Slow {
-                self.recount_later(count, cx);
-                return unchanged;
+        let mut shown = entry.loss_percent();
+        match verdict {
+            Verdict::Fine => shown = None,
+            Verdict::Unclear if count.repeats < MAX_REPEATS => {
+                let due = cx.now + spread(SPREAD_PER_MEMBER, cx);
+                let repeats = count.repeats + 1;
+                self.insert(Count { due, pings: None, doubted: None, repeats, ..count }, cx);
             }
-            // A lossy member is counted so often that one good count may be chance.
-            let is_flawless = answers.of_member >= answers.sent();
-            if verdict == Verdict::Fine && !is_flawless && count.repeats == 0 {
-                self.insert(
-                    Count { due: cx.now, stage: Stage::Scheduled, repeats: 1, ..count },
-                    cx,
-                );
-                return unchanged;
-            }
-        }
-        if matches!(verdict, Verdict::Fine | Verdict::Slow) {
-            return Outcome { member, verdict, loss_percent: None };
-        }
-        // A suspect may be frozen or dead, which is for the failure detector to decide. But a very
-        // lossy member is suspect much of the time, so one node's finding lifts that doubt for all.
-        if !entry.is_alive() && !count.is_hinted {
-            verdict = Verdict::Unclear;
-        }
-        // On a network that loses datagrams everywhere, one count is not enough.
-        if answers.are_controls_noisy() && count.repeats == 0 {
-            verdict = Verdict::Unclear;
-        }
-        let measured = answers.loss_percent();
-        let shown = match entry.loss_percent() {
-            Some(shown) => shown,
-            None if verdict != Verdict::Unclear => measured,
-            None => {
-                if count.repeats < MAX_REPEATS {
-                    let repeats = count.repeats + 1;
-                    self.insert(
-                        Count { due: cx.now, stage: Stage::Scheduled, repeats, ..count },
-                        cx,
-                    );
+            Verdict::Unclear | Verdict::Void if shown.is_some() => self.recount_later(count, cx),
+            Verdict::Unclear | Verdict::Void => {}
+            Verdict::Improved | Verdict::Lossy | Verdict::Silent => {
+                let measured = answers.loss_percent();
+                let estimate = smooth(count.estimate.or(shown).unwrap_or(measured), measured);
+                self.recount_later(Count { estimate: Some(estimate), ..count }, cx);
+                if shown.is_none_or(|shown| shown.abs_diff(estimate) >= SHOWN_LOSS_STEP) {
+                    shown = Some(estimate);
                 }
-                return Outcome { member, verdict, loss_percent: None };
             }
-        };
-        let estimate = smooth(count.estimate.unwrap_or(shown), measured);
-        self.recount_later(Count { estimate: Some(estimate), ..count }, cx);
-        let shown = if estimate.abs_diff(shown) < SHOWN_LOSS_STEP { shown } else { estimate };
-        Outcome { member, verdict, loss_percent: Some(shown) }
+        }
+        Outcome { member, verdict, was_lossy: entry.loss_percent().is_some(), loss_percent: shown }
     }
 
     fn recount_later(&mut self, last: Count, cx: &mut Context<'_>) {
-        let lossy = self.counts.values().filter(|count| count.estimate.is_some()).count() + 1;
-        let due = cx.now + times(RECOUNT_WAIT, lossy) + spread(RECOUNT_SPREAD_PER_MEMBER, cx);
-        self.insert(Count { estimate: last.estimate, ..Count::new(last.member, due) }, cx);
+        let Count { member, estimate, is_reporter, .. } = last;
+        let mut wait = self.recount_wait();
+        if !is_reporter {
+            wait += spread(RECOUNT_SPREAD_PER_MEMBER, cx);
+        }
+        let due = cx.now + wait;
+        self.insert(Count { estimate, is_reporter, ..Count::new(member, due) }, cx);
+    }
+
+    /// Records that this node has broadcast the result of the count that has just ended.
+    pub(crate) fn become_reporter(&mut self, member: &Id, cx: &mut Context<'_>) {
+        if let Some(count) = self.counts.remove(&member.index) {
+            self.recount_later(Count { is_reporter: true, ..count }, cx);
+        }
+    }
+
+    pub(crate) fn stop_being_reporter(&mut self, member: &Id) {
+        if let Some(count) = self.counts.get_mut(&member.index) {
+            count.is_reporter = false;
+        }
+    }
+
+    fn recount_wait(&self) -> Duration {
+        let others = self.counts.values().filter(|count| count.estimate.is_some()).count();
+        times(RECOUNT_WAIT, others + 1)
     }
 
     fn take_due(&mut self, cx: &mut Context<'_>) -> Option<Count> {
@@ -305,7 +302,24 @@ impl LossCounts {
 
 impl Count {
     const fn new(member: Id, due: Instant) -> Self {
-        Self { member, due, stage: Stage::Scheduled, is_hinted: false, repeats: 0, estimate: None }
+        Self {
+            member,
+            due,
+            pings: None,
+            doubted: None,
+            is_hinted: false,
+            is_reporter: false,
+            repeats: 0,
+            estimate: None,
+        }
+    }
+
+    fn prior(&self, entry: &Entry) -> Prior {
+        Prior {
+            is_lossy: entry.loss_percent().is_some(),
+            may_have_failed: !entry.is_alive() && !self.is_hinted,
+            is_repeat: self.repeats > 0,
+        }
     }
 }
 
