@@ -153,6 +153,90 @@ fn lossy_member_is_cleared_although_it_was_down_when_it_was_repaired() {
 }
 
 #[test]
+fn lossy_member_is_cleared_although_it_was_unreachable_when_it_was_repaired() {
+    let mut cluster = cluster(5, 0);
+    let loss = cluster.begin_fault(link(OUTBOUND, 0.7).as_str());
+    cluster.run_for(secs(20));
+    let cut = cluster.begin_fault("partition = { between = ['n0', 'n2'] }");
+    cluster.end_fault(loss);
+    cluster.run_for(secs(60));
+    let member = cluster.member("n0", SICK).expect("a member");
+    assert_eq!(member.reachability, Reachability::Unreachable);
+    assert!(member.loss_percent.is_some());
+    cluster.end_fault(cut);
+    cluster.run_for(secs(10));
+    assert_eq!(share_offering(&cluster), 1.0);
+}
+
+#[test]
+fn only_caller_that_sees_a_loss_notices_the_repair_soon() {
+    let is_lossy = |cluster: &SimCluster| {
+        cluster.member("n0", SICK).is_some_and(|member| member.loss_percent.is_some())
+    };
+    for seed in few_seeds(1, 3) {
+        let mut cluster = cluster(40, seed);
+        let fault = cluster.begin_fault(link("from = 'n2', to = 'n0'", 0.7).as_str());
+        for _ in 0..10 {
+            cluster.run_for(secs(60));
+            if is_lossy(&cluster) {
+                break;
+            }
+        }
+        assert_eq!(share_offering(&cluster), 38.0 / 39.0, "seed {seed}");
+        cluster.end_fault(fault);
+        cluster.run_for(secs(10));
+        assert!(!is_lossy(&cluster), "seed {seed}");
+    }
+}
+
+#[test]
+fn loss_near_the_threshold_keeps_the_traffic_bounded() {
+    for loss in [0.25, 0.35, 0.45, 0.7] {
+        let mut cluster = cluster(30, 0);
+        let (since, before) = (cluster.now(), cluster.datagrams_sent());
+        cluster.begin_fault(link(OUTBOUND, loss).as_str());
+        cluster.run_for(secs(120));
+        let traffic = traffic(&cluster, before, since);
+        assert!(traffic <= 5.0 * 2.1, "{loss}: {traffic:.1} datagrams");
+    }
+}
+
+#[test]
+fn partly_repaired_host_keeps_the_traffic_bounded() {
+    for loss in [0.1, 0.2] {
+        let mut cluster = cluster(30, 0);
+        let fault = cluster.begin_fault(link(OUTBOUND, 0.7).as_str());
+        cluster.run_for(secs(20));
+        cluster.end_fault(fault);
+        let (since, before) = (cluster.now(), cluster.datagrams_sent());
+        cluster.begin_fault(link(OUTBOUND, loss).as_str());
+        cluster.run_for(secs(120));
+        let traffic = traffic(&cluster, before, since);
+        assert!(traffic <= 5.0 * 2.1, "{loss}: {traffic:.1} datagrams");
+    }
+}
+
+#[test]
+fn distant_lossy_host_is_avoided() {
+    for seed in few_seeds(1, 5) {
+        let mut cluster = cluster(9, seed);
+        let far = format!("link = {{ {INBOUND}, is = {{ latency = '150ms' }} }}");
+        cluster.begin_fault(far.as_str());
+        cluster.run_for(secs(30));
+        cluster.begin_fault(link(OUTBOUND, 0.7).as_str());
+        let avoided = seconds_until(&shares(&mut cluster, 30), |&share| share <= 0.05);
+        assert!(avoided <= 15, "seed {seed}: {avoided} s");
+    }
+}
+
+#[test]
+fn very_lossy_host_is_counted_although_it_refutes_before_it_answers() {
+    for seed in [9, 12] {
+        check_lossy_host(3, BOTH_WAYS, 0.85, 15, seed);
+    }
+}
+
+#[test]
 fn loss_on_all_paths_marks_hardly_anybody() {
     for (nodes, loss) in [(3, 0.1), (3, 0.3), (3, 0.5), (16, 0.1), (16, 0.3), (16, 0.5)] {
         let (mut pairs, mut marked) = (0, 0);
@@ -190,7 +274,7 @@ fn distance_alone_starts_no_count() {
 
 #[test]
 fn overloaded_member_is_neither_marked_nor_flooded() {
-    for per_datagram in ["100ms", "200ms"] {
+    for per_datagram in ["100ms", "200ms", "300ms"] {
         for seed in few_seeds(1, 3) {
             let mut cluster = cluster(30, seed);
             cluster.record_datagrams();
