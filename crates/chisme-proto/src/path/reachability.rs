@@ -25,9 +25,9 @@ use crate::{Instant, Usage};
 const ROUNDS: u8 = 10;
 
 /// The number of rounds if a failed probe is the only sign of trouble. Loss causes many such tests,
-/// and of these one in 48,000 fails. They also outlast the queue of an overloaded member, which the
+/// and of these one in 12,000 fails. They also outlast the queue of an overloaded member, which the
 /// hint after a failed test would flood with the tests of all other nodes.
-const PATIENT_ROUNDS: u8 = 16;
+const PATIENT_ROUNDS: u8 = 14;
 
 /// How much each up member adds to the maximum random delay before a test. With this value, a new
 /// node tests about 200 members per second and is tested at the same rate.

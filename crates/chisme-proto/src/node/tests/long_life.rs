@@ -46,6 +46,7 @@ const EXCEPTIONS: &[&str] = &[
     "sent.sources",
     "conflicts.reported.last",
     "followed_up.last",
+    "hints.recent",
     "paths.searches",
     "paths.searches.datagrams",
     "pubsub.streams.all",
