@@ -189,15 +189,19 @@ fn only_caller_that_sees_a_loss_notices_the_repair_soon() {
     }
 }
 
+/// Checks that a lossy host causes at most five times the traffic of a cluster at rest.
+fn check_traffic(mut cluster: SimCluster, loss: f64) {
+    let (since, before) = (cluster.now(), cluster.datagrams_sent());
+    cluster.begin_fault(link(OUTBOUND, loss).as_str());
+    cluster.run_for(secs(120));
+    let traffic = traffic(&cluster, before, since);
+    assert!(traffic <= 5.0 * 2.1, "{loss}: {traffic:.1} datagrams");
+}
+
 #[test]
 fn loss_near_the_threshold_keeps_the_traffic_bounded() {
     for loss in [0.25, 0.35, 0.45, 0.7] {
-        let mut cluster = cluster(30, 0);
-        let (since, before) = (cluster.now(), cluster.datagrams_sent());
-        cluster.begin_fault(link(OUTBOUND, loss).as_str());
-        cluster.run_for(secs(120));
-        let traffic = traffic(&cluster, before, since);
-        assert!(traffic <= 5.0 * 2.1, "{loss}: {traffic:.1} datagrams");
+        check_traffic(cluster(30, 0), loss);
     }
 }
 
@@ -208,11 +212,7 @@ fn partly_repaired_host_keeps_the_traffic_bounded() {
         let fault = cluster.begin_fault(link(OUTBOUND, 0.7).as_str());
         cluster.run_for(secs(20));
         cluster.end_fault(fault);
-        let (since, before) = (cluster.now(), cluster.datagrams_sent());
-        cluster.begin_fault(link(OUTBOUND, loss).as_str());
-        cluster.run_for(secs(120));
-        let traffic = traffic(&cluster, before, since);
-        assert!(traffic <= 5.0 * 2.1, "{loss}: {traffic:.1} datagrams");
+        check_traffic(cluster, loss);
     }
 }
 

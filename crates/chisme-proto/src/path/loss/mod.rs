@@ -135,7 +135,10 @@ impl LossCounts {
     /// answers.
     fn doubted(&self, member: &Id) -> Option<Instant> {
         let count = self.counts.get(&member.index)?;
-        count.doubted.filter(|_| count.pings.is_none_or(|pings| pings.answers.of_member == 0))
+        if count.pings.is_some_and(|pings| pings.answers.of_member > 0) {
+            return None;
+        }
+        count.doubted
     }
 
     pub(crate) fn has_count(&self, member: &Id) -> bool {
